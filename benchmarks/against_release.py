@@ -463,7 +463,7 @@ def compare(options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--release", nargs="+", default=["ee852d0a"], help="commits, or source folders with an optimised core in place")
+    add("--release", nargs="+", default=["451179b2"], help="commits, or source folders with an optimised core in place")
     add("--name", help="of a single release in the table and the plot")
     add("--ours", metavar="RELEASE", help="a commit or folder whose nodes replace this checkout's")
     add("--alone", dest="release", action="store_const", const=[], help="run no release")

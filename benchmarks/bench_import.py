@@ -8,6 +8,7 @@ Afterwards it counts each reference on the ledger. The exit code is 1 unless eac
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import re
 import subprocess
@@ -15,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 
 from p2pledger.lab.bench.interruption import run_script
@@ -77,6 +79,37 @@ def references(directory: Path) -> Counter[str]:
                     return found
 
     return trio.run(count)
+
+
+def own_side_import_s(command: Sequence[str], count: int) -> float:
+    """Return the time in which ``command`` imports one broker's sides, beside four validators and an index."""
+    today, due = (time.strftime("%F", time.gmtime(time.time() + days * 86_400)) for days in (0, 7))
+    with tempfile.TemporaryDirectory() as folder:
+        file, cluster = Path(folder, "trades.csv"), ("-d", f"{folder}/cluster")
+        with file.open("w", encoding="utf-8") as lines:
+            print("reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency", file=lines)
+            for number in range(count):
+                sides = ("broker-1", f"broker-{2 + number % 7}")[:: 1 if number % 2 else -1]
+                quantity = 1 + number % 50
+                terms = f"CND100000017@CSDC,{quantity},{100 * quantity}.{number % 97:02},CNY@ICBC"
+                print(f"T-{number}", today, due, *sides, terms, sep=",", file=lines)
+
+        def run(*arguments: str) -> str:
+            done = subprocess.run([*command, *arguments, *cluster], capture_output=True, text=True, check=False)
+            if done.returncode:
+                sys.exit(f"bench_import: {done.stderr[-1_000:]}{done.stdout[-1_000:]}")
+            return done.stdout
+
+        run("cluster", "up", "--detach", "--no-explorer", "--index", "--seed", "7")
+        try:
+            began_s = time.monotonic()
+            report = json.loads(run("import", str(file), "--own-side", "--party", "broker-1", "--json"))
+            elapsed_s = time.monotonic() - began_s
+        finally:
+            run("cluster", "down")
+    if report["tables"]["trades"]["new"] != count:
+        sys.exit(f"bench_import: not all {count:,} sides have entered")
+    return elapsed_s
 
 
 def main() -> int:

@@ -4,7 +4,7 @@
     python benchmarks/bench_library.py --rows first-trade --investors 100000
     python benchmarks/bench_library.py --rows cpu
     python benchmarks/bench_library.py --rows real-time
-    python benchmarks/bench_library.py --rows own-sides
+    python benchmarks/bench_library.py --rows trade own-sides import --seconds 5
 
 ``trade`` has 256 tasks call ``ledger.trade``, and ``each_of`` gives the same trades to the bulk call. ``postgres`` is a
 central registrar: a stored function with durable commits, no replica and no signatures, under the best of three numbers
@@ -14,6 +14,7 @@ of pgbench clients. All trade among eight brokers, whose row locks PostgreSQL ho
 ``real-time`` is the time from sending a funded trade's second side until the block that settles it is final, beside the
 latency of a plain trade. Each starts on an idle network.
 ``own-sides`` has both firms instruct each trade, on the ledger and on PostgreSQL (``own_sides.py``).
+``import`` is the command ``import --own-side`` with one broker's file. It runs once with each release.
 
 The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
 """
@@ -33,8 +34,9 @@ from typing import Final
 
 import trio
 from against_release import REPOSITORY, core_of, python_in, source_of
+from bench_import import own_side_import_s
 from client_costs import KINDS, VENUE, Costs, cost_rows, measure_costs
-from own_sides import TRADES_PER_COMMIT, ledger_own_side_rate, open_real_time_market, postgres_own_side_rate
+from own_sides import TRADES_PER_COMMIT, open_real_time_market, postgres_own_side_rate
 from postgres_server import pgbench_rate, postgres_server
 
 import p2pledger
@@ -46,9 +48,11 @@ from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 
-ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu", "real-time", "own-sides")
-_RELEASE: Final = "ledger.trade of the release"
-_TARGETS: Final = {"trade": 12, "each_of": 25}
+ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu", "real-time", "own-sides", "import")
+_OWN_SIDES: Final = {"own sides, one validator": 1, "own sides, four validators": 4}
+_OF_RELEASE: Final = ", the release"
+_TARGETS: Final = {"trade": 1.25, "own sides, one validator": 2.5, "own sides, four validators": 2}
+"""The multiples of release 0.6.0."""
 _FEW_INVESTORS: Final = 20
 _REGISTERED_AT_ONCE: Final = 250
 _PROGRAM: Final = """
@@ -100,6 +104,11 @@ END $$;
 
 def library_rate(source: Path, row: str, seconds: float) -> float:
     command = python_in(source, "-c", _PROGRAM, row, str(seconds))
+    return float(subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout)
+
+
+def own_side_rate(source: Path, validators: int, seconds: float) -> float:
+    command = python_in(source, str(REPOSITORY / "benchmarks/own_sides.py"), str(validators), str(seconds))
     return float(subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout)
 
 
@@ -186,48 +195,59 @@ async def client_costs_us(investors: int, calls: int, rounds: int) -> Costs:
 
 
 def compare_rates(options: argparse.Namespace) -> None:
-    runs: dict[str, Callable[[float], float]] = {
-        row: partial(library_rate, REPOSITORY, row) for row in _TARGETS if row in options.rows
-    }
-    if runs:
+    compared = {row: partial(library_rate, row=row) for row in ("trade", "each_of") if row in options.rows}
+    if "own-sides" in options.rows:
+        compared |= {name: partial(own_side_rate, validators=count) for name, count in _OWN_SIDES.items()}
+    runs: dict[str, Callable[..., float]] = {}
+    if compared:
         core_of(release := source_of(options.release))
-        runs[_RELEASE] = partial(library_rate, release, "trade")
+    for name, rate_of in compared.items():
+        runs[name], runs[name + _OF_RELEASE] = partial(rate_of, REPOSITORY), partial(rate_of, release)
     if "postgres" in options.rows:
         runs["postgres"] = partial(postgres_rate, postgres_programs())
     if "own-sides" in options.rows:
         peer = partial(postgres_own_side_rate, postgres_programs())
-        runs["own sides, four validators"] = partial(trio.run, ledger_own_side_rate, 4)
-        runs["own sides, one validator"] = partial(trio.run, ledger_own_side_rate, 1)
         runs["own sides, PostgreSQL, one a commit"] = partial(peer, in_batches=False)
         runs[f"own sides, PostgreSQL, {2 * TRADES_PER_COMMIT} a commit"] = partial(peer, in_batches=True)
     rates: dict[str, list[float]] = {name: [] for name in runs}
     for number in range(options.rounds):
         for name in reversed(runs) if number % 2 else runs:
             say(f"round {number + 1} of {options.rounds}: {name}")
-            rates[name].append(runs[name](options.seconds))
+            rates[name].append(runs[name](seconds=options.seconds))
     rows = []
     for name, found in rates.items():
-        ratio = f"{median(found) / median(rates[_RELEASE]):.1f}" if _RELEASE in rates else ""
+        ratio = f"{median(found) / median(rates[name + _OF_RELEASE]):.2f}" if name in compared else ""
         each = " ".join(f"{rate:,.0f}" for rate in found)
         rows.append((name, f"{median(found):,.0f}", each, ratio, str(_TARGETS.get(name, ""))))
     if rows:
         print(table(("", "trades/s", "in each round", "times the release", "target"), rows))
 
 
+def compare_imports(release: Path, sides: int) -> None:
+    core_of(release)
+    say(f"importing {sides:,} sides with each release")
+    ours_s, theirs_s = (own_side_import_s(python_in(each, "-m", "p2pledger"), sides) for each in (REPOSITORY, release))
+    figures = f"{sides:,}", f"{ours_s:.1f}", f"{theirs_s:.1f}", f"{ours_s / theirs_s:.2f}", "0.5"
+    print(table(("own sides", "import (s)", "the release (s)", "ratio", "target"), [figures]))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--release", default="8f7fdf91", help="a commit, or a source folder with its built core")
+    parser.add_argument("--release", default="451179b2", help="a commit, or a source folder with its built core")
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS[:3])
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=10.0, help="of each run")
     parser.add_argument("--investors", type=int, default=100_000, help="of the rows first-trade and cpu")
     parser.add_argument("--calls", type=int, default=2_048, help="in each run of the row cpu")
+    parser.add_argument("--sides", type=int, default=100_000, help="of the row import")
     options = parser.parse_args()
-    if min(options.rounds, options.calls) < 1 or not options.seconds > 0 or options.investors <= _FEW_INVESTORS:
-        parser.error(f"--rounds, --calls and --seconds must be positive, and --investors above {_FEW_INVESTORS}")
+    if min(options.rounds, options.calls, options.sides, options.investors - _FEW_INVESTORS, options.seconds) <= 0:
+        parser.error(f"all numbers must be positive, and --investors above {_FEW_INVESTORS}")
     try:
         core_of(REPOSITORY)
         compare_rates(options)
+        if "import" in options.rows:
+            compare_imports(source_of(options.release), options.sides)
         if "first-trade" in options.rows:
             times_ms = trio.run(first_trades_ms, options.investors, options.rounds)
             rows = [(count, f"{median(found):.1f}", f"{min(found):.1f}") for count, found in times_ms.items()]

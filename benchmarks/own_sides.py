@@ -3,19 +3,24 @@
 Each of eight brokers sells bonds to the next. Both firms send their own side under a unique own reference. The system
 matches the two by their terms, and settles delivery versus payment at once. Only settled trades count.
 
-The ledger's sides come from one program, whose signing is part of the time. PostgreSQL also writes postings, and
-commits durably. It has no replica, signatures or Merkle tree, and checks no permission, limit, calendar or tolerance.
+The ledger's sides come from one program, whose signing is part of the time. It calls ``enter_sides``, or ``each_of`` in
+a release without that. ``python own_sides.py VALIDATORS SECONDS`` is that program.
+
+PostgreSQL also writes postings, and commits durably.
+It has no replica, signatures or Merkle tree, and checks no permission, limit, calendar or tolerance.
 """
 
 from __future__ import annotations
 
+import sys
 import time
 from collections import Counter
+from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final
 
-from postgres_server import pgbench_rate, postgres_server
+import trio
 
 import p2pledger
 from p2pledger.primitives.errors import P2PLedgerError
@@ -85,6 +90,8 @@ SELECT count(instruct(n / 2 % 8, n % 2, :cash + n / 2)) FROM generate_series(0, 
 
 def postgres_own_side_rate(programs: Path, seconds: float, *, in_batches: bool) -> float:
     """Return the best rate of several numbers of clients. A batch locks all accounts, so batches have one client."""
+    from postgres_server import pgbench_rate, postgres_server  # A release's interpreter does not search this folder.
+
     with postgres_server(programs, _SCHEMA) as run:
         if in_batches:
             rate = TRADES_PER_COMMIT * pgbench_rate(run, _MANY_SIDES, seconds, (1,))
@@ -101,16 +108,25 @@ async def open_real_time_market(ledger: p2pledger.Ledger) -> None:
     (await ledger.do("set_calendar", by="CSDC", name="RT", cut_off_minute="24:00", real_time=True, **hours)).check()
 
 
-def _sides(number: int, seller: str, buyer: str, cents: int) -> list[tuple[str, dict[str, Any]]]:
+async def _enter(ledger: p2pledger.Ledger, trades: Sequence[tuple[int, str, str, int]]) -> list[p2pledger.Outcome]:
+    """Send both sides of each trade, which is its number, seller, buyer and price in cents."""
     today = time.strftime("%F", time.gmtime())
-    legs = [
-        {"giver": seller, "taker": buyer, "asset": _BOND, "amount": 1},
-        {"giver": buyer, "taker": seller, "asset": _CASH, "amount": Decimal(cents) / 100},
+    shared = {"calendar": "RT", "trade_day": today, "settle_day": today}
+    rows: list[dict[str, Any]] = [
+        {"by": by, "own_reference": f"T-{number}", "seller": seller, "buyer": buyer, "amount": Decimal(cents) / 100}
+        for number, seller, buyer, cents in trades
+        for by in (seller, buyer)
     ]
-    terms = {"own_reference": f"T-{number}", "calendar": "RT", "trade_day": today, "settle_day": today, "legs": legs}
-    return [
-        ("instruct", {"by": by, "counterparty": other, **terms}) for by, other in ((seller, buyer), (buyer, seller))
-    ]
+    if hasattr(ledger, "enter_sides"):
+        return await ledger.enter_sides(rows, security=_BOND, quantity=1, money=_CASH, **shared)
+    for row in rows:
+        seller, buyer = row.pop("seller"), row.pop("buyer")
+        row["counterparty"] = buyer if row["by"] == seller else seller
+        row["legs"] = [
+            {"giver": seller, "taker": buyer, "asset": _BOND, "amount": 1},
+            {"giver": buyer, "taker": seller, "asset": _CASH, "amount": row.pop("amount")},
+        ]
+    return await ledger.each_of([("instruct", row | shared) for row in rows])
 
 
 async def _cash_balances(cluster: p2pledger.Cluster, client: p2pledger.Client) -> Counter[str]:
@@ -129,12 +145,12 @@ async def ledger_own_side_rate(validators: int, seconds: float) -> float:
         expected = await _cash_balances(cluster, ledger.client)
         count, began_s = 0, time.monotonic()
         while time.monotonic() < began_s + seconds:
-            sides = []
+            trades = []
             for number in range(count, count + _TRADES_PER_CALL):
                 seller, buyer, cents = _BROKERS[number % 8], _BROKERS[(number + 1) % 8], 1 + number % _PRICES
-                sides += _sides(number, seller, buyer, cents)
+                trades.append((number, seller, buyer, cents))
                 expected.update({seller: cents, buyer: -cents})
-            for outcome in await ledger.each_of(sides, timeout_s=_MAX_SETTLING_S):
+            for outcome in await _enter(ledger, trades):
                 outcome.check()
             count += _TRADES_PER_CALL
         deadline_s = time.monotonic() + _MAX_SETTLING_S
@@ -146,3 +162,7 @@ async def ledger_own_side_rate(validators: int, seconds: float) -> float:
         if await _cash_balances(cluster, ledger.client) != expected:
             raise P2PLedgerError("the brokers' cash differs from the sum of their trades")
         return rate
+
+
+if __name__ == "__main__":
+    print(trio.run(ledger_own_side_rate, int(sys.argv[1]), float(sys.argv[2])))

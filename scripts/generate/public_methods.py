@@ -53,7 +53,7 @@ PUBLIC_METHODS = {
             aclose all_of ballots board book books buy call_program campaign cancel_trading_order
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
             approval approvals approve reject request_approval
-            draft_of draft_program_call drafts each_of enter_pool events executions find_outcome holdings
+            draft_of draft_program_call drafts each_of enter_pool enter_sides events executions find_outcome holdings
             leave_pool lodge_tickets
             market names negotiations offering offerings operation outturns post posted program program_events
             program_runs programs publish_price read_barrier read_program record_proof recovery reorganisation

@@ -380,6 +380,57 @@ hold up no others. Votes and proposals skip the line. A call that still waits at
 
 Only `client.submit` passes *busy* on to the caller, with `retry_after_ms`.
 
+## A table of sides
+
+`enter_sides` takes your own side of many trades, and returns one outcome for each row. It is the fastest way to
+instruct: each name is read once, and under rules version 9 up to 32 sides
+[share a signature](protocol/transactions.md#bundles).
+
+<!-- runnable -->
+```python
+from datetime import date, timedelta
+
+from p2pledger import sync
+
+with sync.Cluster(1, seed=7) as cluster:
+    ledger = cluster.ledger("broker-1")
+    sales = {
+        "own_reference": ["S-1", "S-2"],
+        "buyer": ["broker-2", "broker-3"],
+        "quantity": [50, 20],
+        "amount": ["5012.50", "2005.00"],
+    }
+    dates = {"trade_day": date.today(), "settle_day": date.today() + timedelta(days=2)}
+    outcomes = ledger.enter_sides(
+        sales, by="broker-1", seller="broker-1", security="CND100000017@CSDC", money="CNY@ICBC", **dates
+    )
+    print([outcome.check().made for outcome in outcomes])
+```
+
+The table is a dict of columns, a list of dicts, or a DataFrame of pandas, Polars or Arrow. A keyword argument gives a
+column one value for all rows.
+
+| column | meaning |
+|---|---|
+| `by` | your account that sends the side |
+| `own_reference` | your reference of the booking |
+| `seller`, `buyer` | the two accounts. For the other firm, its name is enough |
+| `security`, `quantity` | the delivery |
+| `amount`, `money` | the total price. An amount of 0 delivers free of payment, and needs no `money` |
+| `trade_day`, `settle_day` | texts or dates |
+| `counterparty` | optional if `by` is the seller or the buyer |
+| `reference`, `calendar`, `tolerance`, `venue`, `otc` | optional, as in [`instruct`](matching-rules.md) |
+
+- Amounts are texts, integers or Decimals. A float is refused, so read a file with `dtype=str`.
+- None, NaN and "" are missing values.
+- A bad cell or an unknown name raises `InvalidInput` with its row, before anything is sent.
+- A side that the ledger refuses does not affect the others.
+- An outcome that is `ok` means that the side has entered, not that it has matched.
+- After a crash or `PartlyDone`, repeat the whole call. A side that has entered is then refused with
+  `identifier_used`. So is a new trade under a used reference.
+- For sides with charges or further legs, give `instruct` items to `each_of`. They share signatures too.
+- An [external signer](../integrating/keys.md) signs each side separately, since it must see each one.
+
 ## Low-level client
 
 The low-level client takes operations, keys and binary identifiers:

@@ -131,6 +131,11 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
 
     done: list[Processed] = []
 
+    def report(processed: Processed) -> None:
+        done.append(processed)
+        if not as_json:
+            print(_outcome_text(processed), flush=True)
+
     async def run() -> None:
         settings, remote = Settings.load(directory), RemoteNetwork(directory)
         keys = remote.consortium.member_keys
@@ -139,10 +144,7 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
                 own = await remote.keypairs(client, [box.member])
                 keys = {name: key for name, key in keys.items() if key in own}
             gateway = await Gateway.open(client, box.inbox, settings, keys)
-            for number in numbers:
-                done.append(await gateway.process(number))
-                if not as_json:
-                    print(_outcome_text(done[-1]), flush=True)
+            await gateway.process_all(numbers, report)
 
     try:
         trio.run(run)

@@ -1,4 +1,4 @@
-"""The method of ``Ledger`` that sends many independent transactions in one call."""
+"""The methods of ``Ledger`` that send many independent transactions in one call."""
 
 from __future__ import annotations
 
@@ -13,16 +13,20 @@ from p2pledger.client.api.deliveries import NotFinalInTime, TransactionIntent, i
 from p2pledger.client.api.fast_path import MAX_CALLS, Lookups, PlainCall, PreparedCall, is_eligible
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.tables import CellInput, Table, read_columns
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 _GROUP_SIZE: Final = 64
-_GROUPS_IN_FLIGHT: Final = 32
+_SIDES_IN_GROUP: Final = 256
+"""Sides share a signature only within a group, which may have those of several firms."""
+_MAX_IN_FLIGHT: Final = 2_048
 
 
 class PartlyDone(P2PLedgerError):
-    """``each_of`` stopped after it had begun to send. ``code`` is that of the cause, such as ``timeout``.
+    """A bulk call stopped after it had begun to send. ``code`` is that of the cause, such as ``timeout``.
 
     ``outcomes`` has an entry for each item. None means that the item was not sent, or is in ``client.unfinished``.
     """
@@ -86,22 +90,51 @@ class BulkCalls(LedgerBase):
             elif failure := await _run_concurrently(lambda at: prepare_item(at, ready.get(at)), numbers, MAX_CALLS):
                 raise failure
 
+        numbers = range(len(given))
+        await prepare_part(numbers[:1])  # It fills the caches for the others.
+        for start in numbers[1::MAX_CALLS]:
+            await prepare_part(numbers[start : start + MAX_CALLS])
+        return await self._execute_each([prepared[at] for at in numbers], _GROUP_SIZE, timeout_s)
+
+    @checks_arguments
+    async def enter_sides(self, table: Table, /, *, timeout_s: float = 60.0, **constants: CellInput) -> list[Outcome]:
+        """Enter your own side of each trade in a table, and return one outcome for each row.
+
+        ``table`` is a dict of columns, a list of dicts, or a DataFrame of pandas, Polars or Arrow. A keyword argument
+        gives a column one value for all rows. Each row needs ``by``, ``own_reference``, ``seller``, ``buyer``,
+        ``security``, ``quantity``, ``amount`` (the total price, or 0), ``money``, ``trade_day`` and ``settle_day``. It
+        may have ``counterparty``, ``reference``, ``calendar``, ``tolerance``, ``venue`` and ``otc``, as ``instruct``.
+
+        A refused side does not affect the others, and they may enter in any order. A side that has entered before is
+        refused with ``identifier_used``, so the whole call is safe to repeat. Errors are those of ``each_of``.
+        """
+        from p2pledger.client.api.side_tables import SideTable
+
+        self.client.check_loop()
+        sides = SideTable(read_columns(table, constants), self.client, self._resolver, self._log_units_warning)
+        with allow_stale_while_preparing():
+            intents = await self._read_with_retry(sides.prepare, timeout_s)
+        return await self._execute_each(intents, _SIDES_IN_GROUP, timeout_s, "Repeat the call: no side enters twice")
+
+    async def _execute_each(
+        self,
+        intents: Sequence[TransactionIntent],
+        group_size: int,
+        timeout_s: float,
+        advice: str = "Repeat only items that have 'once'. See 'p2pledger docs idempotency'",
+    ) -> list[Outcome]:
         turn = trio.Lock()
 
         async def submit_group(start: int) -> None:
             async with turn:  # One group is signed in each turn of the event loop, while the earlier ones travel.
                 pass
-            await self.client.execute_intents(intents[start : start + _GROUP_SIZE], timeout_s)
+            await self.client.execute_intents(intents[start : start + group_size], timeout_s)
 
-        numbers = range(len(given))
-        await prepare_part(numbers[:1])  # It fills the caches for the others.
-        for start in numbers[1::MAX_CALLS]:
-            await prepare_part(numbers[start : start + MAX_CALLS])
-        intents = [prepared[at] for at in range(len(given))]
-        if failure := await _run_concurrently(submit_group, range(0, len(intents), _GROUP_SIZE), _GROUPS_IN_FLIGHT):
+        starts = range(0, len(intents), group_size)
+        if failure := await _run_concurrently(submit_group, starts, _MAX_IN_FLIGHT // group_size):
             outcomes = [intent.outcome for intent in intents]
             what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
-            hint = "Some may still settle. Repeat only items that have 'once'. See 'p2pledger docs idempotency'"
+            hint = f"Some may still settle. {advice}"
             why = str(failure)
             if isinstance(failure, NotFinalInTime):  # Its own count is that of one group.
                 why = " | ".join(filter(None, (f"some were not final within {timeout_s:g} s", failure.why)))

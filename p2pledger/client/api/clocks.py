@@ -55,15 +55,25 @@ class SigningClock:
     async def signing_times(self) -> tuple[int, int]:
         """Return the earlier and the later reading, or zeros if the rules have no dated transactions."""
         own_ms = self._own_ms()
+        await self._refresh(own_ms)
+        if self._node is None or not Gate.KEYS_EXPIRE.applies(self._node.rules_version):
+            return 0, 0
+        node_ms = self._node_ms()
+        return max(1, min(own_ms, node_ms)), max(own_ms, node_ms)
+
+    async def is_in_force(self, gate: Gate) -> bool:
+        """Return whether the node's next block is known to have a gate. An upgrade shows within a minute."""
+        if gate.applies(self._client.genesis.rules):
+            return True
+        await self._refresh(self._own_ms())
+        return self._node is not None and gate.applies(self._node.rules_version)
+
+    async def _refresh(self, own_ms: int) -> None:
         if self._is_outdated(own_ms):
             async with self._lock:
                 if self._is_outdated(own_ms):
                     self._node = await read_node_clock(self._client)
                     self._read_ms, self._read_s = own_ms, trio.current_time()
-        if self._node is None or not Gate.KEYS_EXPIRE.applies(self._node.rules_version):
-            return 0, 0
-        node_ms = self._node_ms()
-        return max(1, min(own_ms, node_ms)), max(own_ms, node_ms)
 
     def _is_outdated(self, own_ms: int) -> bool:
         do_clocks_differ = self._node is not None and abs(own_ms - self._node_ms()) >= _MAX_AGE_MS

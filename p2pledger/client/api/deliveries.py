@@ -30,6 +30,7 @@ from typing import Final
 import trio
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.bundling import Unsigned, can_share_signatures, sign_transactions
 from p2pledger.client.api.clocks import SigningClock
 from p2pledger.client.api.idempotency import (
     are_keys_enforced,
@@ -54,6 +55,7 @@ from p2pledger.engine.rpc.staleness import IgnoreStaleness, allow_stale_while_pr
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -398,6 +400,7 @@ class ReliableSubmitter(Submissions):
         named: dict[str, OutboxEntry] = {}
         found: dict[int, OutboxEntry] = {}
         new: list[OutboxEntry] = []
+        unsigned: list[Unsigned] = []
         fee: int | None = None
         is_enforced: bool | None = None
         times_ms = 0, 0
@@ -448,13 +451,15 @@ class ReliableSubmitter(Submissions):
                     max_bytes=limit,
                     times_ms=self._keep_first_time(intent, *times_ms),
                 )
-            identifier, data = await _sign_body(body, keypairs)
-            found[at] = OutboxEntry.from_decoded(identifier, data, operations, once, intent.digest)
+            unsigned.append((body, keypairs))
+            found[at] = OutboxEntry.from_decoded(b"", b"", operations, once, intent.digest)
             found[at].request, found[at].is_enforced = intent.request, body.once is not None
             found[at].once, found[at].payer = body.once, intent.payer
             new.append(found[at])
             if once:
                 named[once] = found[at]
+        for kept, (identifier, data) in zip(new, await self.sign_all(unsigned), strict=True):
+            kept.id, kept.signed = identifier, data
         split_into_messages([kept.signed for kept in new])  # What fits no message is refused before it is kept.
         await trio.lowlevel.checkpoint_if_cancelled()
         await self._outbox.store(new)
@@ -463,6 +468,18 @@ class ReliableSubmitter(Submissions):
             kept.is_sent, self._unsent[kept.signed] = False, kept
             self._sent_once.add(kept.id)
         track((kept, intents[at].item) for at, kept in found.items())
+
+    async def sign_all(self, items: Sequence[Unsigned]) -> list[tuple[bytes, bytes]]:
+        """Sign transactions, each with its keys, and return their ids and bytes. Instructions share signatures."""
+        has_bundles = can_share_signatures(items)
+        if has_bundles:
+            has_bundles = await read_with_retry([self], partial(self.signing_clock.is_in_force, Gate.BUNDLES), inf)
+        if any(keypair.is_external for _, keypairs in items for keypair in keypairs):
+            # Other tasks go on meanwhile, and a cancellation leaves the signer with one request at most.
+            sign = partial(trio.to_thread.run_sync, Transaction.sign_with_id, abandon_on_cancel=True)
+            return [await sign(body, keypairs) for body, keypairs in items]
+        max_bytes = self._genesis.parameters.max_transaction_bytes
+        return sign_transactions(items, has_bundles=has_bundles, max_bytes=max_bytes)
 
     def _keep_first_time(self, intent: TransactionIntent, earliest_ms: int, latest_ms: int) -> tuple[int, int]:
         """Return a call's signing times. If its last transaction expired unexecuted, it is as old as that one."""
@@ -760,13 +777,6 @@ def _full_key_error(once: str) -> InvalidInput:
 
 def _decode_body(signed: bytes) -> Transaction:
     return SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction
-
-
-async def _sign_body(body: Transaction, keypairs: Sequence[Keypair]) -> tuple[bytes, bytes]:
-    for keypair in keypairs:
-        if keypair.is_external:  # Other tasks go on meanwhile.
-            return await trio.to_thread.run_sync(body.sign_with_id, keypairs, abandon_on_cancel=True)
-    return body.sign_with_id(keypairs)
 
 
 add_released_names(__name__)

@@ -17,7 +17,7 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.market.calendars import CashTolerance
-    from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
+    from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct, Leg
     from p2pledger.primitives.responses.matching import DefaultCalendar, OwnSides, SideStatus
     from p2pledger.primitives.schema.forms import Operation
 
@@ -61,13 +61,10 @@ class SideDefaults:
 
         if not isinstance(operation, Instruct):
             return operation
-        assets = {leg.asset: await self._read_asset(client, leg.asset) for leg in operation.legs}
-        calendar = operation.calendar
-        if fields.get("calendar") is None:
-            calendar = next((each.name for each in assets.values() if each.is_security), "")
+        stated = None if fields.get("calendar") is None else operation.calendar
+        calendar, money = await self.read_market(client, operation.legs, stated)
         if operation.origin is Origin.VENUE or operation.leg_count != len(operation.legs):
             return replace(operation, calendar=calendar)
-        monies = [asset for asset, found in assets.items() if not found.is_security]
         return build_side(
             operation.by,
             operation.counterparty,
@@ -77,13 +74,24 @@ class SideDefaults:
             trade_day=operation.trade_day,
             settle_day=operation.settle_day,
             calendar=calendar,
-            money=monies[0] if len(monies) == 1 else b"",
-            market_tolerances=await self._read_tolerances(client, calendar),
+            money=money,
+            market_tolerances=await self.read_tolerances(client, calendar),
             tolerance=None if fields.get("tolerance") is None else operation.tolerance,
             salt=operation.salt,
             venue=operation.venue,
             otc=operation.otc,
         )
+
+    async def read_market(self, client: Queries, legs: Sequence[Leg], calendar: str | None) -> tuple[str, bytes]:
+        """Return a side's calendar, and its only money or none.
+
+        If ``calendar`` is None, it is that of the security's register.
+        """
+        assets = {leg.asset: await self._read_asset(client, leg.asset) for leg in legs}
+        if calendar is None:
+            calendar = next((each.name for each in assets.values() if each.is_security), "")
+        monies = [asset for asset, found in assets.items() if not found.is_security]
+        return calendar, monies[0] if len(monies) == 1 else b""
 
     async def _read_asset(self, client: Queries, asset: bytes) -> DefaultCalendar:
         if asset not in self._assets:
@@ -92,7 +100,7 @@ class SideDefaults:
             self._assets[asset] = (await client.view(DefaultCalendar, "default_calendar", asset)).statement
         return self._assets[asset]
 
-    async def _read_tolerances(self, client: Queries, calendar: str) -> list[CashTolerance]:
+    async def read_tolerances(self, client: Queries, calendar: str) -> list[CashTolerance]:
         if calendar not in self._tolerances:
             from p2pledger.primitives.market.calendars import CashTolerance
             from p2pledger.primitives.responses.matching import CashTolerances

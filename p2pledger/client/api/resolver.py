@@ -29,7 +29,7 @@ from p2pledger.client.api.prefixes import is_full_id, is_prefix
 from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
 from p2pledger.client.api.shared_reads import ReadRequest
 from p2pledger.client.api.signing import local_signing_keys
-from p2pledger.client.api.sub_accounts import find_sub_accounts
+from p2pledger.client.api.sub_accounts import find_all_sub_accounts
 from p2pledger.engine.rpc.staleness import accept_stale, allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -277,7 +277,8 @@ class Resolver:
         if any(shown.name_of(account) != name and not shown.lacks(account) for name, account in found.items()):
             self.forget_displayed()
         if paths := [text for text in spelled if text.count("/") == 1]:
-            sub_accounts = {text.strip().lower(): await find_sub_accounts(self._client, text) for text in paths}
+            by_path = await find_all_sub_accounts(self._client, paths)
+            sub_accounts = {text.strip().lower(): each for text, each in by_path.items()}
             names = replace(names, prefixes={**names.prefixes, **sub_accounts})
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
 

@@ -30,7 +30,7 @@ class TrackedTransaction:
 
     @property
     def item(self) -> int | None:
-        """Its index among the items of ``each_of``, or None for another call."""
+        """Its index among the items of ``each_of`` or the rows of ``enter_sides``, or None for another call."""
         return self._item
 
     @property

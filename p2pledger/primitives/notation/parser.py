@@ -24,6 +24,7 @@ from p2pledger.primitives.notation.descriptions import (
     PlainValue,
     defaults_of,
     describe_expected,
+    invalid_value_error,
     is_time_record,
     suggest_closest,
 )
@@ -105,6 +106,19 @@ def parse_field(field: Field, plain: PlainValue, names: Names, *, asset: bytes =
     if not isinstance(field, _COMPOUND):
         return parse_scalar(field, plain, names, asset)
     return _compound_parser(field)(plain, _Context(names, names.say), asset)
+
+
+def single_value_parser(field: Field, names: Names) -> Callable[[PlainValue, bytes], Any]:
+    """Return a function like ``parse_field``, for many values of one field. Its second argument is ``asset``."""
+    parse_value, context = _value_parser(field), _Context(names, names.say)
+
+    def parse(plain: PlainValue, asset: bytes) -> Any:
+        value = parse_value(plain, context, asset)
+        if not context.is_decodable:
+            raise invalid_value_error(field, plain)
+        return value
+
+    return parse
 
 
 def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Context, salt: bytes) -> Operation:

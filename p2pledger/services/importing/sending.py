@@ -16,10 +16,12 @@ from typing import Final, NamedTuple
 
 import trio
 
+from p2pledger.client.api.bundling import sign_transactions
 from p2pledger.client.api.client import Outcome, Refused, RequestFailed
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.opening_holdings import salt_of as salt_of
@@ -167,7 +169,7 @@ class Sender:
     def _sign(self, jobs: Sequence[Job]) -> list[tuple[Job, OutboxEntry]]:
         if self.is_dry_run:
             return [(job, OutboxEntry(b"", b"")) for job in jobs]
-        market, genesis, signed = self._market, self._market.client.genesis, []
+        market, genesis, unsigned = self._market, self._market.client.genesis, []
         window = genesis.parameters.replay_window
         until = market.client.seen_height + window - window // 10
         salts = os.urandom(16 * len(jobs))
@@ -178,8 +180,10 @@ class Sender:
                 genesis.network_id, until, salts[16 * at : 16 * at + 16], payer, job.operations, fee
             )
             keys = [key for account in {payer, *job.signers} for key in market.keys_of(account)]
-            signed.append((job, OutboxEntry(*transaction.sign_with_id(keys))))
-        return signed
+            unsigned.append((transaction, keys))
+        has_bundles, max_bytes = Gate.BUNDLES.applies(market.rules_version), genesis.parameters.max_transaction_bytes
+        signed = sign_transactions(unsigned, has_bundles=has_bundles, max_bytes=max_bytes)
+        return [(job, OutboxEntry(*each)) for job, each in zip(jobs, signed, strict=True)]
 
     async def _deliver(self, signed: Sequence[tuple[Job, OutboxEntry]], done: Callable[[Job, Outcome], object]) -> None:
         for attempts_left in reversed(range(_ATTEMPTS)):

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -49,6 +49,7 @@ from p2pledger.primitives.market.instructions import (
     SetHold,
     fit_own_reference,
     message_salt,
+    normalise_reference,
 )
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
@@ -74,9 +75,12 @@ from p2pledger.services.iso20022.incoming import (
     without_effect,
 )
 from p2pledger.services.iso20022.settings import Settings, normalised
+from p2pledger.services.iso20022.turns import Transact, run_in_turns
 
 __all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
 
+_MAX_TOGETHER: Final = 64
+"""The most messages in one submission, whose order a node keeps."""
 _CALENDAR_TABLES: Final = (Table.REGISTERS, Table.CALENDARS)
 _CODES: Final[Mapping[int, str]] = {
     Reason.BAD_VALUE_DATE: "DDAT",
@@ -165,6 +169,45 @@ class Gateway:
 
         A network error propagates, and leaves the message open.
         """
+        return await self._process(number, self.client.transact)
+
+    async def process_all(self, numbers: Iterable[int], report: Callable[[Processed], object]) -> None:
+        """Like ``process`` for each message, and call ``report`` with each result, in order.
+
+        Consecutive instructions with different TxIds are sent together. After an error, messages that were not reported
+        may have entered all the same, and are duplicates in the next run.
+        """
+
+        async def process(results: dict[int, Processed], number: int, transact: Transact) -> None:
+            results[number] = await self._process(number, transact)
+
+        for group in self._independent_groups(numbers):
+            results: dict[int, Processed] = {}
+            try:
+                await run_in_turns(self.client, [partial(process, results, number) for number in group])
+            finally:
+                for number in filter(results.__contains__, group):
+                    report(results[number])
+
+    def _independent_groups(self, numbers: Iterable[int]) -> Iterator[list[int]]:
+        """Split messages into groups in which none refers to another. One without a TxId, a cancellation, is alone."""
+        group: dict[tuple[str, str], int] = {}
+        for number in numbers:
+            tx_id = account = ""
+            with suppress(Rejected):
+                tx_id, account = identity_of(Envelope.open(self.inbox.body(number)).document)
+            key = normalise_reference(tx_id), account
+            if group and (not tx_id or key in group or len(group) == _MAX_TOGETHER):
+                yield [*group.values()]
+                group = {}
+            if tx_id:
+                group[key] = number
+            else:
+                yield [number]
+        if group:
+            yield [*group.values()]
+
+    async def _process(self, number: int, transact: Transact) -> Processed:
         message, tx_id, account = self.inbox.get(number), "", b""
         has_place = False
         if message.instruction and await self._has_entered(message.instruction):
@@ -193,7 +236,7 @@ class Gateway:
                 else:
                     account, identifier = instruct.by, instruct.id
                     has_place = bool(instruct.venue) or instruct.otc
-                    is_new = await self._enter(message, request, instruct)
+                    is_new = await self._enter(message, request, instruct, transact)
         except Rejected as error:
             return Processed("queued", self.inbox.mark_failed(number, tx_id, account, error.code, str(error)))
         message = self.inbox.mark_entered(number, tx_id, account, identifier)
@@ -236,7 +279,7 @@ class Gateway:
         await self._signers([Cancel(identifier, account)], message.sender)  # A stranger learns nothing.
         return await self._has_entered(identifier)
 
-    async def _enter(self, message: Message, request: Request, instruct: Instruct) -> bool:
+    async def _enter(self, message: Message, request: Request, instruct: Instruct, transact: Transact) -> bool:
         """Submit a message's instruction, and return whether it is new."""
         operations: list[Operation] = [instruct]
         if request.pays and instruct.legs[-1].giver != instruct.by:
@@ -257,10 +300,10 @@ class Gateway:
                 return False
         # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
         self.inbox.mark_sent(message.number, request.tx_id)
-        outcome = await self.client.transact(operations, payer, keypairs)
+        outcome = await transact(operations, payer, keypairs)
         while _is_dispensable(operations, outcome):
             del operations[outcome.operation]
-            outcome = await self.client.transact(operations, *await self._signers(operations, message.sender))
+            outcome = await transact(operations, *await self._signers(operations, message.sender))
         if outcome.ok:
             return True
         is_correction = operations[0] is not instruct

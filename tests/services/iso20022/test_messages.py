@@ -10,11 +10,14 @@ from datetime import timedelta
 from decimal import Decimal
 from pathlib import Path
 
+import msgpack
 import pytest
 
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.market.features.settlement.views.reasons import MEANINGS
 from p2pledger.market.index.past import Past
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
@@ -197,6 +200,24 @@ def test_cash_accounts_sub_accounts_and_frozen_units(office: Office, cluster: Cl
     posted = office.out("transactions", "broker-4", "--from", office.day(0)).SubAcctDtls
     assert sorted(each.Tx.TxDtls.PstngQty.Qty.Unit for sub in posted for each in sub.FinInstrmDtls) == [10, 10, 50]
     assert office.out("holdings", "CSRC").StmtGnlDtls.ActvtyInd.text == "false"
+
+
+def test_messages_share_a_signature_and_keep_their_order(office: Office, cluster: Cluster, tmp_path: Path) -> None:
+    names = ["SHARED-1", "SHARED-2", "SHARED-3", "SHARED-1", "SHARED-4"]
+    edits = {"SHARED-2": ("broker-2", "nobody")}
+    paths = [office.file(x, *edits.get(x, ())).rename(tmp_path / f"{at}.xml") for at, x in enumerate(names)]
+    client = cluster.ledger().client
+    before = client.final_height()
+    lines = office.run("message", "in", *paths, "--json").values["lines"]
+    assert [line["outcome"] for line in lines] == ["entered", "queued", "entered", "duplicate", "entered"]
+    sent = [
+        SignedTransaction.decode(data)
+        for height in range(before + 1, client.final_height() + 1)
+        for digest in Block.decode(client.block(height).block).digests
+        for data in map(msgpack.packb, msgpack.unpackb(client.batch(digest))[0][5])
+    ]
+    assert [each.transaction.operations[0].own_reference[:8] for each in sent] == ["SHARED-1", "SHARED-3", "SHARED-4"]
+    assert sent[0].signatures == sent[1].signatures != sent[2].signatures
 
 
 def test_a_bulk_file_enters_each_version_once_and_no_copy(office: Office) -> None:

@@ -36,13 +36,13 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from decimal import Decimal
-from functools import partial
 from hashlib import sha256
 from typing import Final
 
 import trio
 
 from p2pledger import core
+from p2pledger.client.api.bundling import Unsigned
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.client.api.executions import Executions
 from p2pledger.client.api.outbox import OutboxEntry
@@ -102,12 +102,12 @@ def salt_of(session: str, kind: int, reference: str) -> bytes:
     return sha256(encode(("FIX", session, int(kind), reference))).digest()[:16]
 
 
-def _signed(draft: Transaction, operations: Sequence[Operation], keypair: Keypair) -> list[bytes]:
-    """Sign one transaction for each operation, with the fee, payer and expiry of ``draft``."""
+def _unsigned(draft: Transaction, operations: Sequence[Operation], keypair: Keypair) -> list[Unsigned]:
+    """Return one transaction for each operation, with the fee, payer and expiry of ``draft``."""
     network, valid_until, payer, fee = draft.network_id, draft.valid_until, draft.fee_payer, draft.max_fee
     salts, keypairs = os.urandom(16 * len(operations)), [keypair]
     return [
-        Transaction(network, valid_until, salts[16 * at : 16 * at + 16], payer, (operation,), fee).sign(keypairs)
+        (Transaction(network, valid_until, salts[16 * at : 16 * at + 16], payer, (operation,), fee), keypairs)
         for at, operation in enumerate(operations)
     ]
 
@@ -212,8 +212,7 @@ class Rounds:
         if (draft := self._draft) is None or trio.current_time() >= draft[0]:
             draft = self._draft = trio.current_time() + _DRAFT_S, await client.draft(operations[:1], self._market.party)
         keypair = client.key_replacements.successors.get(self._keypair.public_key, self._keypair)
-        sign = partial(_signed, draft[1], operations, keypair)
-        signed = await trio.to_thread.run_sync(sign, abandon_on_cancel=True) if keypair.is_external else sign()
+        signed = [data for _, data in await client.sign_all(_unsigned(draft[1], operations, keypair))]
         genesis = client.genesis
         columns, faults = core.scan_transactions(signed, genesis.network_id, limits_of(genesis.parameters))
         ids, at, bad, refused = columns.ids, 0, dict(faults), []

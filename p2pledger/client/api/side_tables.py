@@ -1,0 +1,175 @@
+"""Builds a firm's sides from a table, for ``Ledger.enter_sides``.
+
+A row means the same as an ``instruct`` with the same values, and its cells go through the same parser. But each
+distinct text of a column is parsed once, and each name, market and key is read once for the whole table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import cache, partial
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.deliveries import TransactionIntent
+from p2pledger.client.api.own_sides import SideDefaults
+from p2pledger.client.api.places import require_places_in_force
+from p2pledger.client.api.prefixes import is_prefix
+from p2pledger.client.api.references import names_with_accounts
+from p2pledger.client.api.resolver import Resolver
+from p2pledger.client.api.tables import Cell, read_cells
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.calendars import CashTolerance
+from p2pledger.primitives.market.instructions import Instruct, Leg
+from p2pledger.primitives.market.sides import build_side
+from p2pledger.primitives.notation.descriptions import suggest_closest
+from p2pledger.primitives.notation.parser import single_value_parser
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.text.typed_text import NoteCallback
+
+_OF_LEG: Final = {
+    "seller": "giver",
+    "buyer": "taker",
+    "security": "asset",
+    "quantity": "amount",
+    "amount": "amount",
+    "money": "asset",
+}
+"""The field of ``Leg`` that each of these columns is parsed as. The other columns are fields of ``Instruct``."""
+_REQUIRED: Final = (
+    "by",
+    "own_reference",
+    "seller",
+    "buyer",
+    "security",
+    "quantity",
+    "amount",
+    "trade_day",
+    "settle_day",
+)
+_IF_EMPTY: Final[Mapping[str, object]] = {
+    "money": b"",
+    "counterparty": b"",
+    "reference": "",
+    "calendar": None,
+    "tolerance": None,
+    "venue": b"",
+    "otc": False,
+}
+_COLUMNS: Final = (*_REQUIRED, *_IF_EMPTY)
+_ACCOUNTS: Final = ("by", "seller", "buyer", "counterparty", "venue")
+_ASSET_OF: Final = {"quantity": "security", "amount": "money", "tolerance": "money"}
+_ROWS_AT_ONCE: Final = 1_024
+"""The most rows that are built without yielding to the event loop."""
+
+
+class SideTable:
+    """Raises InvalidInput, naming the row, for anything that cannot become a signed side."""
+
+    def __init__(self, columns: Mapping[str, list[Any]], client: Client, resolver: Resolver, say: NoteCallback) -> None:
+        self._client, self._resolver, self._say = client, resolver, say
+        self._count = max(map(len, columns.values()), default=0)
+        for name in columns:
+            if name not in _COLUMNS:
+                hint = suggest_closest(str(name), _COLUMNS) or f"The columns are {', '.join(_COLUMNS)}"
+                raise InvalidInput(f"there is no column {name!r}", hint=hint, code="unknown_field")
+        self._cells = {name: read_cells(name, values) for name, values in columns.items()}
+        for name in _REQUIRED if self._count else ():
+            if name not in columns or "" in self._cells[name]:
+                where = f"row {self._cells[name].index('') + 1}" if name in columns else ""
+                hint = "Write 0 for a delivery free of payment" if name == "amount" else ""
+                raise InvalidInput(f"field {name} is missing", where=where, hint=hint, code="missing_field")
+        self._texts = {cell for name in _ACCOUNTS for cell in self._cells.get(name, ()) if cell and type(cell) is str}
+
+    async def prepare(self) -> list[TransactionIntent]:
+        """Return a transaction for each row. It only reads, and may be repeated."""
+        return await self._resolver.run(self._prepare, self._texts, to_sign=True) if self._count else []
+
+    async def _prepare(self, names: Names) -> list[TransactionIntent]:
+        names = await names_with_accounts(self._client, names, [x for x in self._texts if is_prefix(x.strip())])
+        parsers = {name: _column_parser(name, replace(names, say=self._say)) for name in self._cells}
+        defaults, sides = SideDefaults(), list[Instruct]()
+        for start in range(0, self._count, _ROWS_AT_ONCE):
+            values = self._parse(parsers, range(start, min(start + _ROWS_AT_ONCE, self._count)))
+            await self._build(values, defaults, sides)
+            await trio.lowlevel.checkpoint()
+        if placed := next((side for side in sides if side.venue or side.otc), None):
+            await require_places_in_force(self._client, placed)
+        keys = await self._find_keys([side.by for side in sides], names)
+        return [TransactionIntent((side,), side.by, keys[side.by], item=at) for at, side in enumerate(sides)]
+
+    def _parse(self, parsers: Mapping[str, Callable[[Cell, bytes], Any]], rows: range) -> dict[str, list[Any]]:
+        """Return the values of some rows, by column. Amounts come last, since they need their assets."""
+        values = {name: [empty] * len(rows) for name, empty in _IF_EMPTY.items()}
+        for name in sorted(self._cells, key=_ASSET_OF.__contains__):
+            assets = values[_ASSET_OF[name]] if name in _ASSET_OF else [b""] * len(rows)
+            parsed: list[Any] = []
+            try:
+                parsed.extend(map(parsers[name], self._cells[name][rows.start : rows.stop], assets))
+            except InvalidInput as error:
+                error.where = f"row {rows[len(parsed)] + 1}, {name}"
+                raise
+            values[name] = parsed
+        return values
+
+    async def _build(self, values: Mapping[str, list[Any]], defaults: SideDefaults, sides: list[Instruct]) -> None:
+        markets: dict[tuple[bytes, bytes, str | None], tuple[str, bytes, list[CashTolerance]]] = {}
+        for row in zip(*(values[name] for name in _COLUMNS), strict=True):
+            by, own_reference, seller, buyer, security, quantity, amount, trade_day, settle_day = row[:9]
+            money, counterparty, reference, calendar, tolerance, venue, otc = row[9:]
+            if not (counterparty or by in (seller, buyer)):
+                where, why = f"row {len(sides) + 1}", "by is neither the seller nor the buyer"
+                raise InvalidInput("field counterparty is missing", where=where, why=why, code="missing_field")
+            legs = [Leg(seller, buyer, security, quantity)]
+            if amount:
+                legs.append(Leg(buyer, seller, money, amount))
+            if (key := (security, amount and money, calendar)) not in markets:
+                calendar, cash = await defaults.read_market(self._client, legs, calendar)
+                markets[key] = calendar, cash, await defaults.read_tolerances(self._client, calendar)
+            calendar, cash, tolerances = markets[key]
+            side = build_side(
+                by,
+                counterparty or (buyer if by == seller else seller),
+                legs,
+                own_reference=own_reference,
+                common_reference=reference,
+                trade_day=trade_day,
+                settle_day=settle_day,
+                calendar=calendar,
+                money=cash,
+                market_tolerances=tolerances,
+                tolerance=tolerance,
+                venue=venue,
+                otc=otc,
+            )
+            sides.append(side)
+
+    async def _find_keys(self, senders: list[bytes], names: Names) -> dict[bytes, list[Keypair]]:
+        keys = {}
+        for account, found in (await self._resolver.find_keys(dict.fromkeys(senders))).items():
+            try:
+                keys[account] = found or await self._resolver.keys([account], names)  # The second explains.
+            except InvalidInput as error:
+                error.where = f"row {senders.index(account) + 1}, by"
+                raise
+        return keys
+
+
+def _column_parser(name: str, names: Names) -> Callable[[Cell, bytes], Any]:
+    """Return a function that parses a cell of a column. Its second argument is the asset of an amount."""
+    form = Leg.form if name in _OF_LEG else Instruct.form
+    field = next(each for each in form if each.name == _OF_LEG.get(name, name))
+    parse = partial(_parse_cell, name, single_value_parser(field, names))
+    return parse if name in ("own_reference", "reference") else cache(parse)
+
+
+def _parse_cell(name: str, parse: Callable[[Cell, bytes], Any], cell: Cell, asset: bytes) -> Any:
+    if cell == "":
+        return _IF_EMPTY[name]
+    if name in _ASSET_OF and not asset and cell != "0":
+        raise InvalidInput("field money is missing", code="missing_field")
+    return parse(cell, asset)
