@@ -1,7 +1,7 @@
 """Measures the main tables of docs/operating/performance.md and the README's figures, and writes them there.
 
-    make figures                            # up to an hour and a half on two idle cores
-    make figures FIGURES_ARGS='--start-trades 8000 --start-market 1200'    # half of that, if they are within a tenth
+    make figures                            # up to two hours on two idle cores
+    make figures FIGURES_ARGS='--start-trades 8000 --start-own-sides 3000 --start-market 1200'    # half, if near
     make figures FIGURES_ARGS=--quick       # one short round, which writes copies of the pages under --out
     make figures FIGURES_ARGS='--hold market 1200'    # only say whether this rate holds for five minutes
 
@@ -93,9 +93,10 @@ class Size:
     library_s: float = 4.0
     core_rounds: int = 9
     accounts: int = 1_000_000
+    side_rates: tuple[int, ...] = (1_000, 1_500, 2_200, 3_300, 5_000, 7_500)
 
 
-QUICK: Final = Size(1, 5.0, 2.0, (1_000,), (200,), 2.0, 4.0, (500,), (100,), 1_000, 1.0, 1, 10_000)
+QUICK: Final = Size(1, 5.0, 2.0, (1_000,), (200,), 2.0, 4.0, (500,), (100,), 1_000, 1.0, 1, 10_000, (100,))
 
 
 @dataclass(slots=True)
@@ -146,7 +147,11 @@ def throughput(system: str, runner: Runner, offers: Sequence[int], plan: Values)
 
 def sustained_plans(size: Size) -> dict[str, Values]:
     founded = {"warmup_s": 2.0, "parameters": FOUNDED}
-    return {"trades": founded, "market": {**founded, "workload": "market", "investors": size.investors}}
+    return {
+        "trades": founded,
+        "own-sides": {**founded, "workload": "own-sides"},
+        "market": {**founded, "workload": "market", "investors": size.investors},
+    }
 
 
 @contextmanager
@@ -265,7 +270,7 @@ def steps_of(
             yield f"round {number}, {title}", steps[title]
     yield "stages", partial(stages, first)
     yield "core", partial(core_rates, size)  # It alternates its own rounds.
-    for name, rates in ("trades", size.trade_rates), ("market", size.market_rates):
+    for name, rates in ("trades", size.trade_rates), ("own-sides", size.side_rates), ("market", size.market_rates):
         yield f"sustained {name}", partial(search_workload, name, rates, size, guesses[name])
 
 
@@ -325,7 +330,8 @@ def blocks_of(results: Results) -> dict[str, str]:
         f"A founded network's block interval is {interval}, and a local cluster's is {local_interval}.\n\n"
         + table(
             ("measurement", "block interval", "result"),
-            (f"trades a second, sustained for {duration}", interval, text("trades rate")),
+            (f"trades a second that both firms have signed, sustained for {duration}", interval, text("trades rate")),
+            ("the same when each firm sends its own side, for its customers", interval, text("own-sides rate")),
             (f"transactions a second of a market's daily mix with an index, sustained for {duration}", interval,
              text("market rate")),
             ("median time to finality at 100 trades a second", interval, text("founded: p50 at 100/s (ms)", "ms")),
@@ -347,6 +353,7 @@ def blocks_of(results: Results) -> dict[str, str]:
         "sustained": table(
             (f"for {duration}, at a block interval of {interval}", "transactions a second", "p50", "p99"),
             held("plain trades, without an index", "trades"),
+            held("own-side trades in customers' accounts, without an index", "own-sides"),
             held(f"a market of {size['investors']:,} investors, with one index", "market"),
         ),
         "library": table(
@@ -419,7 +426,7 @@ def produce(options: argparse.Namespace) -> int:
         if saved["setup"] != setup:
             raise P2PLedgerError(f"{file} is from another machine or other software", hint="Leave out --resume")
         results.steps = saved["steps"]
-    guesses = {"trades": options.start_trades, "market": options.start_market}
+    guesses = {"trades": options.start_trades, "own-sides": options.start_own_sides, "market": options.start_market}
     run_steps(results, steps_of(size, cometbft, postgres, guesses), file)
     write_pages(results, options.out if options.quick else REPOSITORY)
     if results.failed:
@@ -438,15 +445,15 @@ def main() -> int:
         "--hold",
         nargs=2,
         metavar=("WORKLOAD", "RATE"),
-        help="only try one rate of market or trades; exit code 1 if it fails",
+        help="only try one rate of trades, own-sides or market; exit code 1 if it fails",
     )
     add("--seconds", type=float, help="the length of the run of --hold")
-    for name in "trades", "market":
+    for name in "trades", "own-sides", "market":
         add(
             f"--start-{name}", type=int, default=0, metavar="RATE", help="start the search for this sustained rate here"
         )
     options = parser.parse_args()
-    if min(options.start_trades, options.start_market) < 0:
+    if min(options.start_trades, options.start_own_sides, options.start_market) < 0:
         parser.error("a search cannot start at a negative rate")
     if options.seconds is not None and not options.hold:
         parser.error("--seconds needs --hold")

@@ -403,8 +403,8 @@ def bench_finality(
         typer.Option(
             "--workload",
             metavar="NAME",
-            help="dvp, market, transfers, hot-account, cross, credit, netting, orders, programs, thousand-leg, "
-            "tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
+            help="dvp, own-sides, market, transfers, hot-account, cross, credit, netting, orders, programs, "
+            "thousand-leg, tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
     validators: ValidatorsOption = None,

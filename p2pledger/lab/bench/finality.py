@@ -43,6 +43,7 @@ COLUMNS: Final = (
 )  # fmt: skip
 """The columns of a result row, in order."""
 _KIND_PERCENTILES: Final = (("p50_ms", 0.50), ("p99_ms", 0.99))
+_MAX_SETTLING_S: Final = 1.0
 _MAX_INDEX_LAG_S: Final = 3.0
 """The largest lag, in seconds, at which an index counts as keeping up.
 
@@ -242,6 +243,8 @@ def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
     backlog = [(at_s, due - final) for at_s, due, final in run["series"] if plan["warmup_s"] <= at_s < plan["seconds"]]
     if len(backlog) > 1 and least_squares(backlog).slope > MAX_BACKLOG_GROWTH * run["offered_per_s"]:
         why.append("the backlog grows")
+    if run.get("settling_s", 0) > max(_MAX_SETTLING_S, MAX_BACKLOG_GROWTH * plan["seconds"]):
+        why.append("settlement falls behind")
     if run["index_lags"] and final_lag_s(run["index_lags"], plan["seconds"]) > _MAX_INDEX_LAG_S:
         why.append("the index falls behind")
     return why

@@ -54,6 +54,7 @@ from p2pledger.lab.bench.workloads import (
     MARKET,
     NETTING,
     ORDERS,
+    OWN_SIDES,
     PROGRAMS,
     THOUSAND_LEG,
     require_known,
@@ -73,7 +74,7 @@ from p2pledger.primitives.garbage import pause_collector
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 
-_NEED_OWN_CLUSTER: Final = (CREDIT, NETTING, PROGRAMS, THOUSAND_LEG, ORDERS, MARKET, "cross")
+_NEED_OWN_CLUSTER: Final = (CREDIT, NETTING, OWN_SIDES, PROGRAMS, THOUSAND_LEG, ORDERS, MARKET, "cross")
 _OPENING_AMOUNT: Final = 10**12
 """The opening amount of each test asset for each account. The supply has room for 10,000 runs."""
 _SEEDS_APART: Final = 100_000

@@ -47,6 +47,7 @@ from p2pledger.lab.bench.instructions import ThousandLegs
 from p2pledger.lab.bench.market_desk import MAX_TRANSACTIONS, REGULATORS, MarketDesk
 from p2pledger.lab.bench.netting import NettingDesk
 from p2pledger.lab.bench.order_desk import OrderFlowDesk
+from p2pledger.lab.bench.own_sides import SIDES, OwnSidesDesk
 from p2pledger.lab.bench.priority import ahead_of_others
 from p2pledger.lab.bench.program_desk import ProgramDesk
 from p2pledger.lab.bench.progress import Progress
@@ -60,7 +61,17 @@ from p2pledger.lab.bench.through.fix import fix
 from p2pledger.lab.bench.through.library import library
 from p2pledger.lab.bench.through.web import web, web_drafts, web_lists
 from p2pledger.lab.bench.venue import VENUE
-from p2pledger.lab.bench.workloads import BROKERS, CREDIT, MARKET, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG, workload
+from p2pledger.lab.bench.workloads import (
+    BROKERS,
+    CREDIT,
+    MARKET,
+    NETTING,
+    ORDERS,
+    OWN_SIDES,
+    PROGRAMS,
+    THOUSAND_LEG,
+    workload,
+)
 from p2pledger.lab.load.arrivals import Arrivals
 from p2pledger.lab.load.books import Books
 from p2pledger.lab.load.chain import UNREACHABLE, wait_agreement
@@ -314,6 +325,8 @@ class Run:
     """A script's latencies over time, as in ``Tally.timeline``."""
     signing_s: float = 0.0
     """The time that it took to sign the load before the window."""
+    settling_s: float = 0.0
+    """In the workload *own-sides*, the time that settlement still needed after the last side had entered."""
 
     @property
     def is_correct(self) -> bool:
@@ -359,7 +372,9 @@ async def run_plan(
     if plan.workload == MARKET and count > MAX_TRANSACTIONS:
         what = f"the workload 'market' has only {MAX_TRANSACTIONS:,} transactions, but {count:,} are scheduled"
         raise InvalidInput(what, why="the brokers cannot have more open repos", code="usage")
-    members = [VENUE, *REGULATORS] if plan.workload == MARKET else [VENUE] * (plan.workload in (*_DESKS, ORDERS))
+    members = (
+        [VENUE, *REGULATORS] if plan.workload == MARKET else [VENUE] * (plan.workload in (*_DESKS, ORDERS, OWN_SIDES))
+    )
     progress.say(f"starting {plan.validators} validators")
     with TemporaryFolder("p2pledger-bench-", plan.disk or None) as beside:
         network = beside.path / "network.toml"
@@ -414,6 +429,10 @@ async def _run_on(
         if plan.workload == MARKET:
             market = MarketDesk(cluster, source.world, plan.seed, plan.investors)
             await market.open(progress)
+        sides = None
+        if plan.workload == OWN_SIDES:
+            sides, count = OwnSidesDesk(cluster, source.world, plan.seed), SIDES * count
+            await sides.open(progress)
         # After the opening, which a limit on the work of a block would only prolong.
         if terms := terms_to_vote(plan.parameters, cluster.genesis.parameters):
             progress.say(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
@@ -436,6 +455,8 @@ async def _run_on(
         elif venue is not None:
             await venue.prepare()
             orders = map(venue.sign, source.trades)
+        elif sides is not None:
+            orders = sides.orders(source.trades, valid_until)
         elif flow is not None:
             await flow.prepare(count, calls.send if calls is not None and plan.through == "fix" else None)
             orders = flow.orders()
@@ -453,8 +474,8 @@ async def _run_on(
         signing_began_s = trio.current_time()
         books = None
         if scripted is None:
-            books = Books(source.world)
-            orders = _entered(orders, books) if flow is None else orders
+            books = Books(source.world) if sides is None else sides.books
+            orders = _entered(orders, books) if flow is None and sides is None else orders
             progress.say(f"signing {count:,} orders")
         if scripted is None and count > IN_MEMORY:
             spool = stack.enter_context(closing(Spool(cluster.directory)))
@@ -465,7 +486,7 @@ async def _run_on(
         recorder = Recorder(count) if plan.stages else None
         load = Generator(
             orders if recorder is None else recorder.watch(orders),
-            moments=moments_of(plan),
+            moments=(moment for moment in moments_of(plan) for _ in range(SIDES if sides else 1)),
             count=count,
             nodes=len(cluster.nodes),
             gateways=plan.gateways,
@@ -486,7 +507,9 @@ async def _run_on(
                 recorder.ended(ended)
             if market is not None:
                 market.ended(ended)
-            if books is not None and flow is None and (venue is not None or any(ended.codes)):
+            if sides is not None:
+                sides.ended(ended)
+            elif books is not None and flow is None and (venue is not None or any(ended.codes)):
                 for flight, code in zip(ended.flights, ended.codes, strict=True):
                     if code:
                         _reverse(flight.order, books)
@@ -534,8 +557,12 @@ async def _run_on(
                 others.start_soon(_end_after_backlog, cluster, load, ended)
             else:
                 ended.set()
+        settling_s = 0.0
+        if sides is not None:
+            async with cluster.connect(oversees=True) as client:
+                settling_s = await sides.wait_settled(client)
         progress.say("waiting until all nodes agree, and recounting")
-        faults, last_height = await _judge(cluster, plan, load, books, tally, height, flow)
+        faults, last_height = await _judge(cluster, plan, load, books, tally, height, flow, sides)
         if venue is not None and not faults:
             faults = await venue.faults(())
         for flight in load.flights.values() if tally.on_wait is not None else ():
@@ -553,8 +580,22 @@ async def _run_on(
     times = _block_times(cluster.directory, weights, plan, opened_us)
     nodes = [usage[name] for name in cluster.nodes]
     run = run_of(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
+    run = run if sides is None else _by_trade(run, settling_s)
     stages = read_breakdown(journeys, cluster.directory, weights)
     return replace(run, stages=stages, index_lags=tuple(index_lags), cores=cores, signing_s=signing_s)
+
+
+def _by_trade(run: Run, settling_s: float) -> Run:
+    """State the rates and sizes of own sides for whole, settled trades. Counts and latencies stay those of sides."""
+    window_s = run.plan.seconds - run.plan.warmup_s
+    return replace(
+        run,
+        offered_per_s=round(run.offered_per_s / SIDES, 2),
+        committed_per_s=round(run.committed_per_s / SIDES * window_s / (window_s + settling_s), 2),
+        transaction_bytes=SIDES * run.transaction_bytes,
+        series=tuple((at_s, due // SIDES, final // SIDES) for at_s, due, final in run.series),
+        settling_s=round(settling_s, 3),
+    )
 
 
 async def _calls(stack: AsyncExitStack, cluster: Cluster, plan: Plan, flow: OrderFlowDesk | None) -> Calls | None:
@@ -702,6 +743,7 @@ async def _judge(
     tally: Tally,
     first_height: int,
     flow: OrderFlowDesk | None,
+    sides: OwnSidesDesk | None,
 ) -> tuple[tuple[str, ...], int]:
     """Run the final correctness checks, and return their faults and the chain's height."""
     faults = tally.faults()
@@ -715,7 +757,9 @@ async def _judge(
     try:
         async with cluster.connect() as client:
             await load.find_late(lambda orders: look_up(client, orders))
-            if books is not None and flow is not None:
+            if sides is not None:
+                await sides.wait_settled(client)  # Late sides may have matched since.
+            elif books is not None and flow is not None:
                 executed = tally.committed - tally.refused_as_expected
                 faults += await flow.recount(client, books, range(first_height + 1, height + 1), executed)
             elif books is not None:

@@ -30,7 +30,7 @@ from p2pledger.lab.bench.machine import describe_machine, require_memory
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
-from p2pledger.lab.bench.workloads import BROKERS, ORDERS, PROGRAMS, THOUSAND_LEG, workload
+from p2pledger.lab.bench.workloads import BROKERS, ORDERS, OWN_SIDES, PROGRAMS, THOUSAND_LEG, workload
 from p2pledger.lab.load.chain import RESTING, wait_agreement
 from p2pledger.lab.load.cluster_queries import open_world, supply_of
 from p2pledger.lab.load.orders import OrderDesk
@@ -65,7 +65,7 @@ class StoragePlan:
         validator_names(self.validators)
         require_memory("--trades", self.trades * 500)
         workload(self.workload, 1, self.seed, money_register=BANK)
-        if self.workload in (ORDERS, PROGRAMS, THOUSAND_LEG):
+        if self.workload in (ORDERS, OWN_SIDES, PROGRAMS, THOUSAND_LEG):
             raise InvalidInput(f"the workload {self.workload} has no plain trades to store", code="usage")
         with_overrides(self.engine, Parameters(), self.parameters)
         if self.engine not in RESTING:

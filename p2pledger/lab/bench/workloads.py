@@ -5,6 +5,7 @@
     hot-account    delivery versus payment in which one account, the central counterparty, is on one side of every trade
     credit         as dvp, but a venue settles them against limits and committed positions (``credit.py``)
     netting        as dvp, but a venue enters them, and cycles settle them net (``netting.py``)
+    own-sides      as dvp, but each broker sends its own side, for a customer (``own_sides.py``)
     thousand-leg   instructions of a thousand legs, each settled by one operation (``instructions.py``)
     orders         trading orders and cancellations in 20 books, one in each transaction (``order_desk.py``)
     market         orders, instructions and six other kinds of business, among investors (``market_desk.py``)
@@ -42,6 +43,7 @@ __all__ = ["BROKERS", "CREDIT", "NETTING", "ORDERS", "PROGRAMS", "THOUSAND_LEG",
 BROKERS: Final = tuple(f"broker-{i + 1}" for i in range(16))
 CREDIT: Final = "credit"
 NETTING: Final = "netting"
+OWN_SIDES: Final = "own-sides"
 PROGRAMS: Final = "programs"
 THOUSAND_LEG: Final = "thousand-leg"
 """The workload whose orders are built from the ledger. This module supplies only its world."""
@@ -134,6 +136,7 @@ WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] =
     "dvp": _dvp,
     CREDIT: _dvp,
     NETTING: _dvp,
+    OWN_SIDES: _dvp,
     "transfers": _transfers,
     PROGRAMS: _payments,
     "hot-account": _hot_account,
