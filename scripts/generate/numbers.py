@@ -50,6 +50,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.matching.held_reports import HeldReport
 from p2pledger.market.features.settlement.matching.match_index import (
     FREE_SEARCH_STEPS,
     MAX_SIMILAR,
@@ -253,6 +254,7 @@ def header() -> str:
         "USUAL_SETTLED_LEGS": USUAL_SETTLED_LEGS,
         "KEYED_ACCOUNT": KeyedAccount.kind,
         "KEYED_INSTRUCTION": KeyedInstruction.kind,
+        "HELD_REPORT": HeldReport.kind,
         "MATCHING_UPGRADE": MatchingUpgrade.kind,
         "REKEYING": Rekeying.kind,
         "NEW_SIDE": NewSide.kind,

@@ -300,7 +300,7 @@ static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep 
         has_rows(state, SHARED, RETIRED_PIECE_OF, id, 32) || has_rows(state, FAILS, FAILS_PENALTY, id, 32) ||
         has_rows(state, CORPORATE_ACTIONS, ACTIONS_MARKET_CLAIM, id, 32) ||
         has_rows(state, CORPORATE_ACTIONS, ACTIONS_LATE_LEG, id, 32) || is_guaranteed(state, market, id) ||
-        (is_listed = is_in_cycle(state, market, &row)) < 0)
+        has_rows(state, SHARED, HELD_REPORT, id, 32) || (is_listed = is_in_cycle(state, market, &row)) < 0)
         return FOR_PYTHON;
     if (is_listed) {
         sweep->cost += RETIRED_ROW_COST;

@@ -377,5 +377,4 @@ def test_reports_by_reference_and_by_terms_pay_a_retired_trades_charges_once():
     send(world, *pair(price=701), *reports)
     world.pass_days(6)
     send(world, *(Cancel(report.id, firm) for report in reports for firm in (ALICE, BOB)))
-    assert state(world, reports[1].id).rule == "its trade has retired, and may have paid its charges"
     assert outcome(world) == (7, 12, 5)

@@ -50,6 +50,8 @@ class Comparison:
         decided = {after for state in allowed for after in model.decide_doubts(state)}
         if decided != allowed:
             await self.market.pass_days(RETRY_DAYS)
+        elif any(side.status is model.Status.IN_DOUBT for side in self.state.sides) and not refusal:
+            await self.market.pass_days(1 / 86_400)  # A side in doubt is placed again in the next block.
         before, allowed = self.seen, decided
         await self._observe()
         equal = [state for state in allowed if observe_model(state) == self.seen]

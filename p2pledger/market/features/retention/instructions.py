@@ -5,6 +5,7 @@ Both halves of a pair and its linked sides leave together, with legs and affirma
     penalties, market claims   their rows name the instruction
     a netting cycle            it lists the instruction until the cycle itself retires
     a rejection                its sender can still send the side again
+    a report in doubt          it may repeat the trade, and add its charges
     a guarantee                the side is not yet released
     open successors            allocations, or sides with the central counterparty
     its original               a part, an allocation or a side stays as long as the instruction that it came from
@@ -42,6 +43,7 @@ from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces, li
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.indexes import derived_identifier, own_reference_subject
 from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.matching.held_reports import forget_held_reports, held_reports
 from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -100,6 +102,8 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, 
     if _has_claims(books, key, row) or (original is not None and _exists(books, original.original)):
         return ROW_COST
     if any(rejection_of(books, each, require_instruction(books, each)) for each in (key, *row.followers)):
+        return ROW_COST
+    if held_reports(books, key) or not forget_held_reports(books, key):
         return ROW_COST
     is_for_core = row.final.time_ms and row.leg_count <= _MAX_CORE_LEGS and pieces is None and original is None
     unit = CORE_ROW_COST if is_for_core else ROW_COST

@@ -51,6 +51,7 @@ from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.legacy.reindexing import reindex_unmatched
 from p2pledger.market.features.settlement.legacy.unmatched_review import UnmatchedReview, review_unmatched
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
+from p2pledger.market.features.settlement.matching.held_reports import HeldReport
 from p2pledger.market.features.settlement.matching.match_index import Search
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides, forget_affirmed
 from p2pledger.market.features.settlement.matching.rekeying import place_again, rekey_instructions
@@ -94,7 +95,7 @@ SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
-        *(AffirmedSides, KeyedAccount, KeyedInstruction, MatchingUpgrade, Rejection, Rekeying),
+        *(AffirmedSides, HeldReport, KeyedAccount, KeyedInstruction, MatchingUpgrade, Rejection, Rekeying),
         indexes.NewSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),

@@ -52,7 +52,8 @@ DELETED_WHEN_FINISHED = {
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
     " Pass QueuedTrade WaitByRank WaitBySize ExpectedReceipt WaitForRule HoldingQueue QueueTurn"
     " StoppedDelivery StoppedTotal DeferredAttempt"
-    " CoverCheck CutOffBalance IndebtedCustomer Blocked Review NewSide Rejection Rekeying KeyedInstruction",
+    " CoverCheck CutOffBalance IndebtedCustomer Blocked Review NewSide Rejection Rekeying KeyedInstruction"
+    " HeldReport",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate BidSweep",
     "board": "PostingRow Listed PostingOf Negotiation",

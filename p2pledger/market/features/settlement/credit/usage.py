@@ -172,19 +172,25 @@ def use_limits(books: Books, identifier: bytes, row: InstructionRow, *, by_firm:
 
 
 def require_room_for_charges(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    present: Sequence[LegRow],
+    charges: Sequence[LegRow],
 ) -> None:
-    """Refuse with ``over_limit`` unless the charges among a report's legs fit its positions and limits. Count none."""
+    """Refuse with ``over_limit`` unless a report's further charges fit its positions and limits. Count none.
+
+    The proceeds are those that its trade's ``present`` legs leave.
+    """
     if books.is_empty(Table.CREDIT):
         return
-    mark = books.savepoint()
+    mark, proceeds = books.savepoint(), paid_from_proceeds([*present, *charges])[len(present) :]
     try:
-        for index, (leg, covered) in enumerate(zip(legs, paid_from_proceeds(legs), strict=True)):
-            if not leg.is_charge:
-                continue
+        for leg, covered in zip(charges, proceeds, strict=True):
             position, part = Position(leg.giver, leg.asset, row.by), 0
             if (commitment := position.read(books)) and place.time_ms < commitment.ends_ms and covered < leg.amount:
-                commitment, part = position.draw(books, commitment, leg.amount - covered, index)
+                commitment, part = position.draw(books, commitment, leg.amount - covered)
                 position.write(books, _used(commitment, part))
             for key in limits_over(books, leg.giver, leg.taker, leg.asset, row.by, by_firm=True):
                 _use_limit(books, identifier, row, leg, key, covered + part)

@@ -4,6 +4,7 @@ decision.py          the table: new, repeat, counterpart or conflict
 comparing.py         whether an instruction has a trade's terms, and which charges it adds
 placing.py           acts on the answer for a side
 venue_reports.py     acts on the answer for a venue's report or an allocation
+held_reports.py      keeps a trade while a report may repeat it
 linking.py           makes a side follow an existing trade
 pairing.py           joins the two halves of a pair
 terms.py             the fields that two instructions compare

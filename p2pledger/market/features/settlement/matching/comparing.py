@@ -7,15 +7,16 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.charges import charges_of, label_charges, principal_legs
 from p2pledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.market.features.settlement.matching.trade_keys import BOTH_FIRMS, TradeKey
+from p2pledger.market.features.settlement.matching.trade_keys import BOTH_FIRMS, TradeKey, charge
 from p2pledger.market.features.settlement.record import AssetId, FirmId, TradeRecord, firm_of
-from p2pledger.market.features.settlement.rows import LegRow
-from p2pledger.primitives.codec import U64_MAX
+from p2pledger.market.features.settlement.rows import LegRow, legs_of
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.names import AssetKind
 
 _ChargeKind = tuple[FirmId, FirmId, AssetId]
@@ -54,7 +55,7 @@ def compare_side(
     venue = trade.row.place_of_trade
     labelled = label_charges(books, agreed, venue)  # Trades from before rules version 9 have no labels.
     left = [*labelled, *trade.row.added_charges]
-    existing = {_kind_of(books, charge) for charge in charges_of(left)}
+    existing = {_kind_of(books, each) for each in charges_of(left)}
     link = Link([], labelled, [])
     for stated in label_charges(books, side.legs, venue):
         # A tolerance would reveal the other firm's fee, which a closed network hides.
@@ -83,22 +84,26 @@ def has_same_principal(
     return are_equal and not left and report.row.settle_day == trade.row.settle_day
 
 
-def charges_of_trade(books: Books, trade: TradeRecord, agreed: Sequence[LegRow], venue: bytes) -> list[LegRow]:
-    """Return all charges of a trade. After a part they may be unknown, and then count as larger than any other."""
-    charges = [*charges_of(label_charges(books, agreed, venue)), *trade.row.added_charges]
-    has_parts = (books.row(Pieces, Pieces.key(trade.id)) or Pieces()).parts > 0
-    return [replace(each, amount=U64_MAX) for each in charges] if has_parts and agreed == trade.legs else charges
+def whole_legs(books: Books, place: BlockContext, key: TradeKey, trade: TradeRecord) -> list[LegRow]:
+    """Return the legs of a trade and of its settled parts, and its added charges.
+
+    All but those between the two firms count as charges, since a trade from before rules version 9 has no labels.
+    """
+    parts = (books.row(Pieces, Pieces.key(trade.id)) or Pieces()).parts
+    charge(place, parts * SEARCH_STEP_WORK)
+    legs = [*trade.legs, *(leg for number in range(parts) for leg in legs_of(books, part_id(trade.id, number + 1)))]
+    return [*(replace(leg, is_charge=not is_between_firms(books, key, leg)) for leg in legs), *trade.row.added_charges]
 
 
 def lacking_charges(books: Books, report: TradeRecord, present: Sequence[LegRow]) -> list[LegRow]:
-    """Return the part of a report's or an allocation's charges that is not among a trade's."""
-    paid, lacking = _totals(books, present), []
+    """Return the part of a report's or allocation's charges that is not among a trade's ``whole_legs``."""
+    paid, lacking = _totals(books, charges_of(present)), []
     stated = label_charges(books, report.legs, report.row.place_of_trade)
-    for charge in (*charges_of(stated), *report.row.added_charges):
-        kind = _kind_of(books, charge)
-        if charge.amount > paid[kind]:
-            lacking.append(replace(charge, amount=charge.amount - paid[kind]))
-        paid[kind] = max(0, paid[kind] - charge.amount)
+    for each in (*charges_of(stated), *report.row.added_charges):
+        kind = _kind_of(books, each)
+        if each.amount > paid[kind]:
+            lacking.append(replace(each, amount=each.amount - paid[kind]))
+        paid[kind] = max(0, paid[kind] - each.amount)
     return lacking
 
 
@@ -118,12 +123,12 @@ def _take_equal(books: Books, key: TradeKey, stated: LegRow, legs: list[LegRow],
     return None
 
 
-def _kind_of(books: Books, charge: LegRow) -> _ChargeKind:
-    return firm_of(books, charge.giver), firm_of(books, charge.taker), AssetId(charge.asset)
+def _kind_of(books: Books, leg: LegRow) -> _ChargeKind:
+    return firm_of(books, leg.giver), firm_of(books, leg.taker), AssetId(leg.asset)
 
 
 def _totals(books: Books, charges: Iterable[LegRow]) -> Counter[_ChargeKind]:
     totals = Counter[_ChargeKind]()
-    for charge in charges:
-        totals[_kind_of(books, charge)] += charge.amount
+    for each in charges:
+        totals[_kind_of(books, each)] += each.amount
     return totals

@@ -36,6 +36,7 @@ from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
+from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.trade_keys import (
     AWAITING_REPORT,
     BOTH_FIRMS,
@@ -162,8 +163,6 @@ def decide_report(
     waiting_firms, conflict = 0, TradeId(b"")
     for side in sides:
         trade = load_trade(books, side)
-        if trade is None and report.row.conflict:
-            continue  # The trade has retired while the report was in doubt, and the firms still have to answer.
         if trade is None:
             return Decision(Answer.REPEAT, TradeId(side))
         if trade.row.origin is Origin.PARTY and is_live(books, trade.id, trade.row):
@@ -176,14 +175,9 @@ def decide_report(
             waiting_firms |= key.bit_of(books, trade.sender)
     place.effort.is_unusual |= bool(equal)
     if not conflict and waiting_firms != BOTH_FIRMS:
-        free = (each for each, listing in equal.items() if not _is_held_back(books, listing.report, each))
+        free = (each for each in equal if not any(held.has_same_figures for held in held_reports(books, each)))
         conflict = _held_back_by(books, report) or TradeId(next(free, b""))
     return Decision(Answer.CONFLICT, conflict, is_in_doubt=True) if conflict else Decision(Answer.NEW)
-
-
-def _is_held_back(books: Books, report: bytes, trade: bytes) -> bool:
-    row = books.row(InstructionRow, report) if report else None
-    return row is not None and row.is_unmatched and row.conflict == trade
 
 
 def _held_back_by(books: Books, report: TradeRecord) -> TradeId:

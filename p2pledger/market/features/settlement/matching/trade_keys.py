@@ -49,8 +49,6 @@ AWAITING_REPORT: Final = 4
 """By terms, plus its firm's bit: a side without a reference that waits for its venue, or a side in doubt."""
 UNREPORTED: Final = 7
 """By terms: the firms' own trade, which a venue may yet report."""
-HELD_BACK: Final = 8
-"""Under the empty reference: the principal legs and the charges of a trade that has held back a report."""
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
 
@@ -63,10 +61,6 @@ class KeyedInstruction(PartRow):
     kind: ClassVar[int] = 177
 
     legs: tuple[LegRow, ...] = ()
-    report: Annotated[bytes, since(9)] = b""
-    """The last report that the firms' trade has held back."""
-    charges: Annotated[tuple[LegRow, ...], since(9)] = ()
-    """In the class ``HELD_BACK``, the trade's charges."""
     replaces_allocation: Annotated[bool, since(9)] = False
     """Whether the side's trade has taken an allocation's place. It takes no second one."""
 

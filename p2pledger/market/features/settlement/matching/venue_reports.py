@@ -19,7 +19,6 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.features.settlement.added_charges import (
     add_charges,
     note_replacements,
-    pay_or_owe_charges,
     require_permitted_charges,
 )
 from p2pledger.market.features.settlement.agreement import has_authorised, is_live, match_instruction, terminate
@@ -28,9 +27,9 @@ from p2pledger.market.features.settlement.credit.usage import free_credit, requi
 from p2pledger.market.features.settlement.fails.parts import Pieces, allocations_of, pass_consent
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.matching.comparing import (
-    charges_of_trade,
     lacking_charges,
     states_all_deliveries,
+    whole_legs,
 )
 from p2pledger.market.features.settlement.matching.decision import (
     Answer,
@@ -39,11 +38,11 @@ from p2pledger.market.features.settlement.matching.decision import (
     first_legs,
     sides_awaiting,
 )
+from p2pledger.market.features.settlement.matching.held_reports import HeldReport, forget_held_reports
 from p2pledger.market.features.settlement.matching.late_sides import with_missed_transformations
 from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, with_affirmation
 from p2pledger.market.features.settlement.matching.placing import offer_trade, retry_later, waits_for_registration
 from p2pledger.market.features.settlement.matching.trade_keys import (
-    HELD_BACK,
     MAX_CANDIDATES,
     SIDE,
     UNREPORTED,
@@ -129,6 +128,7 @@ def _takes_over(books: Books, place: BlockContext, key: TradeKey, report: TradeR
     row, mark = trade.row, books.savepoint()
     with suppress(Refused):
         unlist(books, trade.id, row)
+        forget_held_reports(books, trade.id)
         free_credit(books, trade.id, row)
         halves = [_detach(books, half) for half in (trade.id, row.pair)]
         _make_trade(books, place, report)
@@ -211,39 +211,14 @@ def _reject(books: Books, place: BlockContext, report: TradeRecord, rule: str) -
     terminate(books, place, report.id, replace(report.row, conflict=b""), Processing.REJECTED, IsoReason.NARR, rule)
 
 
-def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, identifier: bytes) -> None:
-    """Let a report wait in doubt. The listing of the firms' trade names it, so that this holds back no second one.
-
-    The trade may retire before the firms answer, so its principal legs and its charges are kept.
-    """
+def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
+    """Let a report wait in doubt. The firms' trade stays in the state meanwhile, and holds back no equal report."""
     place.effort.is_unusual = True
-    if trade := load_trade(books, identifier):
-        if found := _listing_of(books, key, report, identifier):
-            books.put(KeyedInstruction, found[0], replace(found[1], report=report.id))
-        agreed = first_legs(books, trade, found[1] if found else None)
-        principal = tuple(principal_legs(label_charges(books, agreed, report.sender)))
-        kept = KeyedInstruction(principal, charges=tuple(charges_of_trade(books, trade, agreed, report.sender)))
-        books.put(KeyedInstruction, _kept_key(key, identifier), kept)
-    put_instruction(books, report.id, replace(report.row, conflict=identifier, reason=IsoReason.NMAT, rule=IN_DOUBT))
+    if books.row(InstructionRow, trade):
+        listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
+        books.put(HeldReport, HeldReport.key(trade, report.id), HeldReport(listing is not None))
+    put_instruction(books, report.id, replace(report.row, conflict=trade, reason=IsoReason.NMAT, rule=IN_DOUBT))
     retry_later(books, place, report)
-
-
-def _listing_of(
-    books: Books, key: TradeKey, report: TradeRecord, trade: bytes
-) -> tuple[bytes, KeyedInstruction] | None:
-    """Return the row that lists the firms' trade under a report's terms."""
-    return find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
-
-
-def _kept_key(key: TradeKey, trade: bytes) -> bytes:
-    """Return the key of a trade's kept legs. All reports share it, so that only one of them adds its charges."""
-    return key._replace(reference="").row_key(HELD_BACK, trade)
-
-
-def _unlist_reported(books: Books, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
-    if found := _listing_of(books, key, report, trade):
-        books.put(KeyedInstruction, found[0], None)
-    books.put(KeyedInstruction, _kept_key(key, trade), None)
 
 
 def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
@@ -256,14 +231,13 @@ def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
 
 def _link_report(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> None:
     """Make a report follow the firms' trade. It is rejected if the venue may not take one of its further charges."""
-    found = _listing_of(books, key, report, trade.id)
-    agreed = first_legs(books, trade, found[1] if found else None)
-    charges = lacking_charges(books, report, charges_of_trade(books, trade, agreed, report.sender))
-    principal = principal_legs(label_charges(books, agreed, report.sender))
-    if rule := _bar_to_charges(books, place, report, principal, charges):
+    present = whole_legs(books, place, key, trade)
+    charges = lacking_charges(books, report, present)
+    if rule := _bar_to_charges(books, place, report, present, charges):
         _reject(books, place, report, rule)
         return
-    _unlist_reported(books, key, report, trade.id)
+    listing = unlist_by_terms(books, terms_key(books, key, report.row, report.legs), trade.id, UNREPORTED)
+    agreed = first_legs(books, trade, listing)
     unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
     affirmed = _with_affirmations(books, place, report, trade.id, agreed)
     row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
@@ -295,15 +269,15 @@ def _with_affirmations(
 
 
 def _bar_to_charges(
-    books: Books, place: BlockContext, report: TradeRecord, principal: Sequence[LegRow], charges: Sequence[LegRow]
+    books: Books, place: BlockContext, report: TradeRecord, present: Sequence[LegRow], charges: Sequence[LegRow]
 ) -> str:
-    """Return why a venue may not add these charges to the firms' trade; empty if it may."""
+    """Return why a venue may not add these charges to the ``present`` legs of the firms' trade; empty if it may."""
     agreeing = {account for account, said in participants_of(books, report.id) if said.affirmed}
     if any(each.giver not in agreeing for each in charges):
         return "its trade has matched, and a payer has not authorised the venue"
     try:
         require_permitted_charges(books, place, report.sender, report.legs, charges)
-        require_room_for_charges(books, place, report.id, report.row, [*principal, *charges])
+        require_room_for_charges(books, place, report.id, report.row, present, charges)
     except Refused as refusal:
         return refusal.rule
     return ""
@@ -323,23 +297,10 @@ def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: I
         put_instruction(books, identifier, row)
     elif trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade:
         _link_report(books, place, key, report, trade)
-    elif trade is None and (rule := _pay_for_retired_trade(books, place, key, report)):
-        _reject(books, place, report, rule)
+    elif trade is None and report.charges:  # The report came after the trade had retired.
+        _reject(books, place, report, "its trade has retired, and may have paid its charges")
     else:
         terminate(books, place, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
-
-
-def _pay_for_retired_trade(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord) -> str:
-    """Pay the charges of a report in doubt that its retired trade lacked. Return why they cannot be paid, or ""."""
-    kept = books.row(KeyedInstruction, _kept_key(key, report.row.conflict))
-    charges = lacking_charges(books, report, kept.charges if kept else ())
-    if kept is None and charges:
-        return "its trade has retired, and may have paid its charges"
-    if rule := _bar_to_charges(books, place, report, kept.legs if kept else (), charges):
-        return rule
-    _unlist_reported(books, key, report, report.row.conflict)
-    pay_or_owe_charges(books, place, report.id, charges)
-    return ""
 
 
 def place_allocations(books: Books, place: BlockContext, block: bytes, allocations: Sequence[bytes]) -> None:
@@ -356,8 +317,7 @@ def place_allocations(books: Books, place: BlockContext, block: bytes, allocatio
         decision = decide_report(books, place, piece, key, named)
         trade = load_trade(books, decision.trade) if decision.answer is Answer.COUNTERPART else None
         if trade:
-            present = charges_of_trade(books, trade, first_legs(books, trade), piece.row.place_of_trade)
-            add_charges(books, place, trade.id, lacking_charges(books, piece, present))
+            add_charges(books, place, trade.id, lacking_charges(books, piece, whole_legs(books, place, key, trade)))
             unlist(books, trade.id, trade.row)
             for side in (trade.id, *trade.row.followers):  # Only a report with its reference still finds it.
                 books.put(KeyedInstruction, key.row_key(SIDE, side), KeyedInstruction(replaces_allocation=True))

@@ -39,9 +39,17 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     if not row.is_side:
         return None
     if row.conflict:
-        is_in_doubt = row.rule == IN_DOUBT and bool(conflicting_trade(read.books, identifier, row))
+        is_in_doubt = row.rule == IN_DOUBT and _is_still_in_doubt(read, identifier, row)
         return _doubt(read, row.conflict) if is_in_doubt else None
     return _wait_of_side(read, identifier, row)
+
+
+def _is_still_in_doubt(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether the trade that a side may repeat is unbooked. It may have retired."""
+    books, key = read.books, subject_of(read.books, identifier, row)
+    if key is None or books.row(InstructionRow, row.conflict):
+        return bool(conflicting_trade(books, identifier, row))
+    return bool(doubted_trade(books, read.place, record_of(books, identifier, row), key))
 
 
 def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
