@@ -23,7 +23,7 @@ The core searches the same rows in the same order (``native/market/matching.c``)
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import islice, product
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -326,6 +326,16 @@ def _most_similar(mine: Statement, rows: Iterator[_Row]) -> tuple[bytes, str] | 
 def waiting_counterparts(books: Books, mine: Statement) -> Iterator[tuple[bytes, Statement]]:
     """Yield the identifier and terms of each unmatched instruction that the counterparty has with the sender."""
     return waiting_between(books, mine.parties_digest(reverse=True))
+
+
+def count_waiting(books: Books, mine: Statement, limit: int) -> int:
+    """Count the unmatched instructions between a side's two parties, up to ``limit``. It decodes none."""
+    count = 0
+    for reverse, reference in product((False, True), (_NO_REFERENCE, _ANY_REFERENCE)):
+        if count < limit:
+            prefix = MARKER + mine.parties_digest(reverse=reverse)[:10] + reference
+            count += len(books.scan_stored(Statement.table, prefix, None, limit - count))
+    return count
 
 
 def waiting_between(books: Books, parties_digest: bytes) -> Iterator[tuple[bytes, Statement]]:

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.matching.firms import legs_by_firm, with_firms
-from p2pledger.market.features.settlement.matching.match_index import waiting_counterparts
+from p2pledger.market.features.settlement.matching.match_index import count_waiting, waiting_counterparts
 from p2pledger.market.features.settlement.matching.near_matches import (
     Side,
     affirmed_rivals,
@@ -31,6 +31,9 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 
+MAX_PAIRED: Final = 4_096
+MAX_PAIRED_IN_LOOKUP: Final = 32
+"""The limit for lookups of one instruction, which gateways and imports make for every side."""
 _NEIGHBOURS: Final = 2
 FIGURES: Final = attrgetter("quantities", "amounts", "trade_day", "settle_day", "calendar")
 _ORDERS: Final[tuple[Callable[[Statement], Any], ...]] = (
@@ -57,6 +60,30 @@ def pair_breaks(read: Reading, statement: Statement) -> Pairing:
     """Return the breaks between a side's sender and its counterparty, whoever may read them."""
     key = frozenset((statement.by, statement.counterparty)), read.place.rules_version
     return _PAIRINGS.get(read, key, lambda recorded: _pair_accounts(recorded, statement))
+
+
+class Counterparts:
+    """Finds the instruction that a side's status compares it with: the one of its break.
+
+    Pairing reads all unmatched sides of two firms. If they have more than ``max_paired``, a side is compared with its
+    nearest neighbour instead, provided that this is a near match.
+    """
+
+    def __init__(self, read: Reading, max_paired: int = MAX_PAIRED) -> None:
+        self._read, self._max_paired = read, max_paired
+        self._pairings: dict[frozenset[bytes], Pairing | None] = {}
+
+    def find(self, identifier: bytes, row: InstructionRow, nearest: bytes) -> bytes:
+        """Return the counterparty's waiting instruction that nearly matches this one; empty if there is none."""
+        books, side = self._read.books, statement_of(self._read.books, identifier, row)
+        if (firms := frozenset((side.by, side.counterparty))) not in self._pairings:
+            is_small = count_waiting(books, side, self._max_paired + 1) <= self._max_paired
+            self._pairings[firms] = pair_breaks(self._read, side) if is_small else None
+        if (pairing := self._pairings[firms]) is None:
+            neighbour = statement_of(books, nearest, require_instruction(books, nearest))
+            return b"" if distance(side, neighbour) is None else nearest
+        other = pairing.pairs.get(identifier, (b"", ()))[0]
+        return other if other and require_instruction(books, other).is_unmatched else b""
 
 
 def _pair(

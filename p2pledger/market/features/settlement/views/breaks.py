@@ -29,7 +29,8 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.views.break_pairing import FIGURES, Pairing, pair_breaks
+from p2pledger.market.features.settlement.views.break_pairing import FIGURES, Counterparts, Pairing, pair_breaks
+from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.sides import repeated_trade
 from p2pledger.market.features.settlement.views.waits import wait_of
@@ -62,7 +63,7 @@ class Breaks:
     """The breaks of one state. Each pair of accounts is read once."""
 
     def __init__(self, read: Reading) -> None:
-        self._read = read
+        self._read, self.counterparts = read, Counterparts(read)
         self._pairings: dict[frozenset[bytes], Pairing] = {}
 
     def rival(self, identifier: bytes, row: InstructionRow) -> bytes:
@@ -218,7 +219,7 @@ def rivals(read: Reading, fields: Fields) -> Rivals:
         )
         if rival or "more" in own:
             what = rival_warning(read, f"instruction {row.name or key.hex()[:8]}", rival)
-            lines.append(TaskLine("compare", key, row.counterparty, row.expires_ms, what))
+            lines.append(TaskLine("compare", key, row.counterparty, agreement_deadline_ms(books, row), what))
     return Rivals(tuple(lines))
 
 

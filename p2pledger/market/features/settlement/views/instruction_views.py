@@ -38,6 +38,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.features.settlement.views.break_pairing import MAX_PAIRED, MAX_PAIRED_IN_LOOKUP, Counterparts
 from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
@@ -87,7 +88,7 @@ def instruction(read: Reading, fields: Fields) -> InstructionStatement:
     """The details of one instruction, with the reason code as its sender sees it."""
     identifier = fields.binary("instruction", 32)
     row = _require_instruction(read, identifier)
-    return _told(read, identifier, row, Standing(read, identifier, row))
+    return _told(read, identifier, row, Standing(read, identifier, row, Counterparts(read, MAX_PAIRED_IN_LOOKUP)))
 
 
 def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
@@ -218,6 +219,7 @@ def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes
     """Return a page of instructions, with reason codes as the party sees them, or else as their senders do."""
     accounts, makers = read.with_managed(read.accounts(party) if party else ()), set(read.accounts(by) if by else ())
     lines: list[ReasonLine] = []
+    counterparts = Counterparts(read, MAX_PAIRED_IN_LOOKUP if reference else MAX_PAIRED)
     pager, rows = _candidates(read, accounts or makers, reference, after)
     for key, row in rows:
         if (reference and reference not in (row.reference, row.own_reference)) or (by and row.by not in makers):
@@ -227,7 +229,7 @@ def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes
         if len(lines) == limit:
             return ReasonList(tuple(lines), lines[-1].line.id if lines else b"")
         row = foreseen(read.books, row)
-        standing = Standing(read, key, row)
+        standing = Standing(read, key, row, counterparts)
         side = _side_of(read.books, key, row, accounts) if len(accounts) > 1 else party
         lines.append(ReasonLine(instruction_line(key, row, standing.code(side or row.by)), standing.sentence))
     return ReasonList(tuple(lines), pager.next)
@@ -288,8 +290,10 @@ def venue_report(read: Reading, fields: Fields) -> VenueReport:
                 counts[OUTCOMES[outcome_of(row)]] += 1
                 if key > after and len(page) < limit:
                     page.append((key, row))
+    counterparts = Counterparts(read)
     lines = [
-        instruction_line(key, foreseen(read.books, row), Standing(read, key, row).code(venue)) for key, row in page
+        instruction_line(key, foreseen(read.books, row), Standing(read, key, row, counterparts).code(venue))
+        for key, row in page
     ]
     assets = tuple(VenueAsset(key[:16], row.on) for key, row in read.books.rows(Venue) if key[16:] in accounts)
     return VenueReport(venue, read.name(venue), assets, **counts, lines=tuple(lines))

@@ -10,7 +10,7 @@ side, so each side gets its own:
 
 Older rules also write NMAT and NARR, which are not ISO 20022 reason codes. NMAT is reported as IIND if the references
 differ; otherwise both are reported as OTHR. Mismatches are found by comparing the two instructions again, so that both
-values can be reported.
+values can be reported. Only the two sides of a break are compared: any other side's counterpart is missing (CMIS).
 """
 
 from __future__ import annotations
@@ -49,6 +49,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.features.settlement.views.break_pairing import Counterparts
 from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text
@@ -127,8 +128,11 @@ def moved_text(row: InstructionRow) -> str:
 class Standing:
     """Explains one instruction's status. It reads the state once, however many readers ask."""
 
-    def __init__(self, read: Reading, identifier: bytes, row: InstructionRow) -> None:
+    def __init__(
+        self, read: Reading, identifier: bytes, row: InstructionRow, counterparts: Counterparts | None = None
+    ) -> None:
         self._read, self._identifier, self._row = read, identifier, row
+        self._counterparts = counterparts or Counterparts(read)
         self._principal = identifier if row.is_principal else row.pair
 
     @property
@@ -286,15 +290,16 @@ class Standing:
             return _Reason("OTHR", "the trade that it named is cancelled, booked or retired; correct or cancel it")
         with_accounts = self._read.place.has(Gate.PLACE_OF_TRADE)
         mine = statement_of(books, self._identifier, row, with_accounts=with_accounts)
-        found = match_index.nearest(books, mine) or nearest(books, mine)
-        if found is None:
-            return _Reason("CMIS", f"{self._read.called(row.counterparty)} has neither affirmed it nor instructed it")
-        other = books.row(InstructionRow, found[0])
-        assert other is not None, "the state is broken: an instruction waits that is not there"
-        theirs = statement_of(books, found[0], other, with_accounts=with_accounts)
-        field = next(each for each in MATCHING_FIELDS if not mine.agrees(theirs, each.name))
-        values = self._values(field.name, self._identifier, row, found[0], other)
-        return _Reason(field.reported_reason, f"{_DIFFERENCES[field.name]}{values}")
+        found, _ = match_index.nearest(books, mine) or nearest(books, mine) or (b"", "")
+        if found and self._read.place.has(Gate.TRADES_SETTLE_ONCE):
+            found = self._counterparts.find(self._identifier, row, found)
+        if found:
+            other = require_instruction(books, found)
+            theirs = statement_of(books, found, other, with_accounts=with_accounts)
+            if field := next((each for each in MATCHING_FIELDS if not mine.agrees(theirs, each.name)), None):
+                values = self._values(field.name, self._identifier, row, found, other)
+                return _Reason(field.reported_reason, f"{_DIFFERENCES[field.name]}{values}")
+        return _Reason("CMIS", f"{self._read.called(row.counterparty)} has neither affirmed it nor instructed it")
 
     def _values(self, field: str, mine: bytes, row: InstructionRow, theirs: bytes, other: InstructionRow) -> str:
         """Describe the two instructions' values in the field in which they differ, this one's first."""

@@ -41,6 +41,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.shortfalls import is_funded_net, needed_free
 from p2pledger.market.features.settlement.views.breaks import Breaks, rival_name, rival_warning
+from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.reasons import Standing, moved_text
 from p2pledger.market.features.settlement.views.sides import rejection_tasks
@@ -105,7 +106,7 @@ def _instruction_tasks(
                 yield TaskLine("wait", identifier, account, row.due_ms, what)
     if row.is_locked:
         return
-    deadline_ms = row.deadline_ms or row.due_ms
+    deadline_ms, expiry_ms = agreement_deadline_ms(books, row), row.deadline_ms or row.due_ms
     if row.legs_there < row.leg_count:
         missing = f"{row.leg_count - row.legs_there} of {row.leg_count} legs"
         if row.by in accounts:
@@ -128,15 +129,14 @@ def _instruction_tasks(
         theirs = f"{found.theirs.own_reference or found.theirs.reference or found.theirs.id.hex()[:8]}"
         theirs += f" of {read.called(found.theirs.by)}"
         if found.is_duplicate:
-            yield TaskLine(
-                "cancel", identifier, row.by, deadline_ms, f"{about} may repeat {theirs}, which you affirmed"
-            )
+            yield TaskLine("cancel", identifier, row.by, expiry_ms, f"{about} may repeat {theirs}, which you affirmed")
         else:
             values = "; ".join(
                 f"{x.field.replace('_day', ' date')} {x.ours} against {x.theirs}" for x in found.differences
             )
+            due_ms = agreement_deadline_ms(books, row, found.theirs.settle_day)
             yield TaskLine(
-                "correct_instruction", identifier, row.by, deadline_ms, f"{about} differs from {theirs}: {values}"
+                "correct_instruction", identifier, row.by, due_ms, f"{about} differs from {theirs}: {values}"
             )
     if row.conflict:
         if not found:
@@ -167,7 +167,7 @@ def _instruction_tasks(
         ):
             continue  # The counterparty's side will choose and affirm its accounts.
         elif not said.affirmed:
-            what = f"{about} waits to be affirmed{_difference(read, identifier, row, account)}"
+            what = f"{about} waits to be affirmed{_difference(read, identifier, row, account, breaks)}"
             yield TaskLine("affirm", identifier, account, deadline_ms, what)
         if said.held:
             yield TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is on hold at your request")
@@ -192,14 +192,14 @@ def _report_tasks(
     for account in participants:
         if account in accounts and key.bit_of(books, account) not in answered:
             answered.add(key.bit_of(books, account))
-            yield TaskLine(wait.task, identifier, account, row.deadline_ms, what)
+            yield TaskLine(wait.task, identifier, account, agreement_deadline_ms(books, row), what)
 
 
-def _difference(read: Reading, identifier: bytes, row: InstructionRow, account: bytes) -> str:
+def _difference(read: Reading, identifier: bytes, row: InstructionRow, account: bytes, breaks: Breaks) -> str:
     """Describe how an instruction differs from the counterparty's own instruction, if that exists."""
     if account != row.counterparty or row.matched is Matched.MATCHED or row.own_reference:
         return ""  # With an own reference, a related instruction would be a break or a rival.
-    standing = Standing(read, identifier, row)
+    standing = Standing(read, identifier, row, breaks.counterparts)
     return "" if standing.code(row.by) == IsoReason.CMIS else f"; compared with yours, {standing.sentence}"
 
 

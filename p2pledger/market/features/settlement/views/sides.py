@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     split_identifiers,
 )
+from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
@@ -97,7 +98,8 @@ def rejection_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             yield TaskLine("cancel", identifier, row.by, deadline_ms, what)
         else:
             what += "; a correction sends it again, and a cancellation ends it"
-            yield TaskLine("correct_instruction", identifier, row.by, deadline_ms, what)
+            due_ms = min(deadline_ms, agreement_deadline_ms(read.books, row))
+            yield TaskLine("correct_instruction", identifier, row.by, due_ms, what)
 
 
 def repeated_trade(books: Books, identifier: bytes, row: InstructionRow) -> bytes:
