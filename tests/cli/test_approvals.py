@@ -311,7 +311,7 @@ def test_a_step_is_described_by_the_terms_that_it_signs(cluster, tmp_path):
     )
     with sync.connect(tmp_path / "ann") as ann, sync.connect(tmp_path / "ben") as ben:
         repeat = ann.draft_of([payment(1), ("instruct", {**terms, "legs": legs(2)})])
-        assert f"delivers 900 {BOND}" in ann.request_approval([repeat, affirm]).descriptions[1]
+        assert f"delivers 900 Government bond ({BOND})" in ann.request_approval([repeat, affirm]).descriptions[1]
 
         request = ann.request_approval([affirm])
         ledger.do("correct_instruction", instruction=theirs, by=BUYER, legs=legs(9)).check()

@@ -97,6 +97,7 @@ LIMITS = core.Limits(
 )
 
 RowT = TypeVar("RowT", bound=Row)
+BOND_LABEL, SHARE_LABEL = "Bond of the issuer (DE0005140008@CSDC)", "Share of the issuer (US0378331005@CSDC)"
 
 
 @cache

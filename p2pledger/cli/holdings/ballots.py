@@ -94,6 +94,7 @@ def show(vote: _VoteArgument, query: Query) -> None:
     facts = {
         "question": line.question,
         "vote": line.vote.hex(),
+        "shares": ", ".join(names.asset_label(each.asset) for each in line.classes),
         "called by": who_text(names, line.by),
         "document": line.document.hex(),
         "record date": day_text(line.record_day),
@@ -135,7 +136,6 @@ def ballots(
     Customers of an omnibus account appear only to readers who may look through it.
     """
     from p2pledger.client.api.ballots import fetch_ballots
-    from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = query.read(
@@ -152,7 +152,7 @@ def ballots(
         answer.statement.lines,
         ("holder", lambda line: who_text(names, line.holder)),
         ("omnibus", lambda line: who_text(names, line.omnibus)),
-        ("class", lambda line: asset_text(line.asset)),
+        ("class", lambda line: names.asset_label(line.asset)),
         (">votes", lambda line: amount_text(line.available, line.decimals)),
         ("proxy", lambda line: who_text(names, line.proxy)),
         ("cast by", lambda line: who_text(names, line.cast_by)),

@@ -81,7 +81,7 @@ def income(who: WhoArgument, query: Query) -> None:
         return
 
     def units(line: IncomeLine) -> str:
-        return f"{amount_text(line.units, line.decimals)} {asset_text(line.asset)}"
+        return f"{amount_text(line.units, line.decimals)} {names.asset_label(line.asset)}"
 
     lines = answer.statement.lines
     print_list(

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from p2pledger.cli.holdings.balances import Balance, balance_columns
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, table
-from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, number_named, time_of, who_text
+from p2pledger.cli.output import (
+    Column,
+    command,
+    counted,
+    emit,
+    list_command,
+    print_list,
+    say,
+    short_id,
+    table,
+    wants_csv,
+)
+from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, number_named, plain_of, time_of, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,6 +29,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import BlockAnswer, Client, HoldingsAnswer
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.customers import CustomerHolding
     from p2pledger.primitives.responses.views import SettledLine
     from p2pledger.primitives.schema.forms import Operation
 
@@ -38,6 +51,8 @@ def holdings(
 ) -> None:
     """Show a member's free, frozen and locked holdings. Without --at, also show its native money, if it has any.
 
+    A customer's holdings at brokers follow her own. --csv lists only her own account.
+
     \b
     Examples: p2pledger holdings broker-1
               p2pledger holdings broker-1 --at 2026-03-02
@@ -45,7 +60,10 @@ def holdings(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, decimals_of
+    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.client.api.customers import fetch_customer_holdings
     from p2pledger.client.api.frozen import fetch_frozen
+    from p2pledger.client.api.labels import fetch_labels
     from p2pledger.primitives.names import asset_text
 
     remote = RemoteNetwork(query.directory, hides_lookups=confidential)
@@ -57,13 +75,26 @@ def holdings(
         )
         return
     account = remote.consortium.account(member)
+    at_brokers: list[CustomerHolding] = []
+    labels: dict[bytes, str] = {}
 
     async def run() -> tuple[HoldingsAnswer, dict[bytes, Balance], dict[str, str], dict[str, int]]:
         async with (
             remote.connect(query.reader or remote.member_if_local(member), query.node) as client,
             asked_at(client, query.at) as asked,
         ):
-            answer = await asked.holdings(account)
+            at_brokers.extend(await fetch_customer_holdings(asked, account))
+            try:
+                answer = await asked.holdings(account)
+            except RequestFailed as refusal:
+                if at_brokers and refusal.code == "not_entitled":
+                    name = (await fetch_labels(client, [at_brokers[0].account])).get(at_brokers[0].account)
+                    refusal.hint = f"Ask for your customer's account: p2pledger holdings {quote(name)}" if name else ""
+                raise
+            shown = [each for line in at_brokers for each in (line.account, line.asset)]
+            labels.update(await fetch_labels(client, [*shown, *(line.asset for line in answer.lines)]))
+            for broker in {line.broker for line in at_brokers if line.is_share}:
+                labels.setdefault(broker, (await client.party(broker)).name)
             decimals = await decimals_of(client, [line.asset for line in answer.lines])
             frozen = await fetch_frozen(asked, [account])
             balances = {
@@ -85,6 +116,7 @@ def holdings(
                 "holdings": [
                     {
                         "asset": asset_text(asset),
+                        "asset_label": labels.get(asset) or asset_text(asset),
                         "free": each.free,
                         "locked": each.locked,
                         "frozen": each.frozen,
@@ -93,13 +125,44 @@ def holdings(
                     }
                     for asset, each in balances.items()
                 ],
+                "at_brokers": [
+                    {
+                        **plain_of(line),
+                        "account_label": labels.get(line.account, ""),
+                        "asset_label": labels.get(line.asset) or asset_text(line.asset),
+                    }
+                    for line in at_brokers
+                ],
             },
         )
         return
-    print_list(balances, ("asset", asset_text), *balance_columns(balances))
+    if wants_csv():
+        print_list(balances, ("asset", asset_text), *balance_columns(balances))
+        if at_brokers:
+            say(f"{member} also has holdings at brokers, which the table and --json list")
+    else:
+        _print_holdings(account, balances, at_brokers, {account: member, **labels})
     say(f"{member} at height {answer.height}")
     if native:
         say(f"native money: {native['free']:,} at height {native['height']}")
+
+
+def _print_holdings(
+    account: bytes, own: dict[bytes, Balance], at_brokers: list[CustomerHolding], labels: dict[bytes, str]
+) -> None:
+    """Print one table. It has a column of accounts only for a broker's customer."""
+    from p2pledger.primitives.names import asset_text
+
+    balances = {asset + account: each for asset, each in own.items()}
+    places = {account: labels[account]}
+    for line in at_brokers:
+        balances[line.asset + line.account] = Balance(line.free, line.locked, line.frozen, line.decimals)
+        name = labels.get(line.account) or short_id(line.account)
+        places[line.account] = f"share at {name}" if line.is_share else name
+    columns: list[Column[bytes]] = [("asset", lambda key: labels.get(key[:16]) or asset_text(key[:16]))]
+    if at_brokers:
+        columns.append(("account", lambda key: places[key[16:]]))
+    print_list(balances, *columns, *balance_columns(balances))
 
 
 async def _native_money(client: Client, account: bytes) -> dict[str, int]:

@@ -40,7 +40,7 @@ def offerings(
     """List the offerings and campaigns, the latest close first."""
     from p2pledger.client.api.offerings import fetch_offerings
 
-    answer, _ = query.read(lambda client, _: fetch_offerings(client, security), lists="offerings")
+    answer, names = query.read(lambda client, _: fetch_offerings(client, security), lists="offerings")
     if query.as_json:
         emit_statement("offerings", answer)
         return
@@ -48,7 +48,7 @@ def offerings(
         answer.statement.lines,
         ("offering", lambda line: short_id(line.offering)),
         ("kind", lambda line: "campaign" if line.is_campaign else line.method.replace("_", " ")),
-        ("security", lambda line: asset_text(line.security)),
+        ("security", lambda line: names.asset_label(line.security)),
         (">quantity", lambda line: _number(line.quantity)),
         (">demand", lambda line: _number(line.demand)),
         (">price", lambda line: _number(line.final_price or line.price)),

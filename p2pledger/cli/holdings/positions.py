@@ -36,7 +36,6 @@ def positions(who: WhoArgument, query: Query) -> None:
     \b
     Example: p2pledger account positions broker-1
     """
-    from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = query.read(lambda client, names: client.positions(account_named_by(names, who)))
@@ -55,13 +54,13 @@ def positions(who: WhoArgument, query: Query) -> None:
             rows.append(
                 (
                     who_text(names, line.account),
-                    asset_text(line.asset),
+                    names.asset_label(line.asset),
                     bucket.bucket,
                     amount_text(bucket.amount, line.decimals),
                     reason.removeprefix("; "),
                 )
             )
-        holding = who_text(names, line.account), asset_text(line.asset)
+        holding = who_text(names, line.account), names.asset_label(line.asset)
         for each in line.held:
             if each.bucket != "free" and not each.reference:
                 reason = f"{amount_text(each.amount, line.decimals)} of the above under order {short_id(each.order, 8)}"
@@ -88,12 +87,14 @@ def holders(
 
     from p2pledger.client.access.remote import RemoteNetwork, decimals_of
     from p2pledger.client.api.frozen import fetch_frozen
+    from p2pledger.client.api.labels import fetch_labels
     from p2pledger.primitives.names import asset_id
 
     named = asset_id(asset)
 
     remote = RemoteNetwork(query.directory)
     balances: dict[bytes, Balance] = {}
+    labels: dict[bytes, str] = {}
 
     async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
         """Fetch the holders, and look up only their names, since the ledger may have a million parties."""
@@ -113,6 +114,7 @@ def holders(
                     say(f"warning: the pages are of heights {answer.height} to {page.height}. For one state, give --at")
                 answer = replace(answer, lines=tuple(found))
                 names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
+                labels.update({} if wants_csv() else await fetch_labels(client, names))
                 frozen = await fetch_frozen(asked, list(names), named)
                 for line in answer.lines:
                     balances[line.account] = Balance(line.free, line.locked, frozen[line.account, named], decimals)
@@ -126,6 +128,7 @@ def holders(
             {
                 "account": line.account.hex(),
                 "name": names[line.account] or None,
+                "label": labels.get(line.account) or names[line.account] or None,
                 "free": line.free,
                 "locked": line.locked,
                 "frozen": balances[line.account].frozen,
@@ -138,7 +141,7 @@ def holders(
         return
     print_list(
         balances,
-        ("holder", lambda account: names[account] or account.hex()),
+        ("holder", lambda account: labels.get(account) or names[account] or account.hex()),
         ("+account", bytes.hex),
         *balance_columns(balances),
     )
@@ -156,7 +159,7 @@ def investor(who: WhoArgument, reader: ReaderOption, query: PublicQuery) -> None
     """
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, _ = replace(query, reader=reader).read(
+    answer, names = replace(query, reader=reader).read(
         lambda client, names: client.investor(account_named_by(names, reader), account_named_by(names, who))
     )
     if query.as_json:
@@ -164,7 +167,7 @@ def investor(who: WhoArgument, reader: ReaderOption, query: PublicQuery) -> None
         return
     print_list(
         answer.statement.lines,
-        ("instrument", lambda line: line.instrument.rstrip(b"\0").decode()),
+        ("instrument", lambda line: names.labels.get(line.asset) or line.instrument.rstrip(b"\0").decode()),
         ("register", lambda line: line.register.rstrip(b"\0").decode()),
         (">free", lambda line: amount_text(line.free, line.decimals)),
         (">encumbered", lambda line: amount_text(line.encumbered, line.decimals)),

@@ -34,7 +34,6 @@ def show(
     Example: p2pledger asset action show 5c1f9e02
     """
     from p2pledger.client.api.reorganisations import resolve_reorganisation
-    from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.responses.reorganisations import status_text
 
     answer, names = query.read(lambda client, _: resolve_reorganisation(client, action))
@@ -50,7 +49,7 @@ def show(
         (">elected", lambda line: line.elected),
     )
     status = status_text(found.status, found.next)
-    say(f"{found.kind.replace('_', ' ')} of {asset_text(found.asset)}, {status}: {found.next}")
+    say(f"{found.kind.replace('_', ' ')} of {names.asset_label(found.asset)}, {status}: {found.next}")
     by, needs = who_text(names, found.by), _amounts(found.needs)
     if found.status == "announced" and found.needs:
         say(f"{by} must provide about {needs}. Trades and elections change this; it lapses if anything is missing")
@@ -66,7 +65,6 @@ def outturns(who: WhoArgument, query: Query) -> None:
     Example: p2pledger asset action outturns broker-2
     """
     from p2pledger.client.api.reorganisations import fetch_outturns
-    from p2pledger.primitives.names import asset_text
 
     answer, names = query.read(lambda client, names: fetch_outturns(client, account_named_by(names, who)))
     if query.as_json:
@@ -78,7 +76,7 @@ def outturns(who: WhoArgument, query: Query) -> None:
         ("account", lambda line: who_text(names, line.account)),
         ("what", lambda line: line.kind),
         (">units", lambda line: line.units),
-        ("asset", lambda line: asset_text(line.asset)),
+        ("asset", lambda line: names.asset_label(line.asset)),
         ("option", lambda line: str(line.option or "default")),
         ("become", lambda line: _amounts(line.receives)),
         ("at", lambda line: time_text(line.effective_ms)),

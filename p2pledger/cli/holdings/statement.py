@@ -18,7 +18,7 @@ from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
 from p2pledger.cli.shared.views import CurrentQuery, WhoArgument, time_text
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.primitives.text.display import escape_invisible, to_json_value
 
 if TYPE_CHECKING:
     from p2pledger.client.api.account_statement import AccountStatement, Balance, Line
@@ -59,9 +59,10 @@ def statement(
 
     from p2pledger.client.access.remote import RemoteNetwork, require_asset
     from p2pledger.client.api.account_statement import account_statement
+    from p2pledger.client.api.labels import fetch_labels
     from p2pledger.primitives.names import asset_id
 
-    show = {"json": _print_json, "csv": _print_csv, "table": _print}[one_format(query.as_json, as_csv)]
+    output = one_format(query.as_json, as_csv)
     remote = RemoteNetwork(query.directory)
 
     async def run() -> bool:
@@ -71,7 +72,12 @@ def statement(
                 require_asset(names.decimals, asset_id(asset))
             account = account_named_by(names, who)
             async with account_statement(client, account, first, last, asset=asset) as found:
-                show(found, _called(names, found))
+                called = _called(names, found)
+                if output == "csv":
+                    _print_csv(found, called)
+                else:
+                    labels = await fetch_labels(client, found.identifiers())
+                    (_print_json if query.as_json else _print)(found, called, labels)
                 _say(who, found)
                 return not found.unreconciled_balances
 
@@ -107,17 +113,19 @@ def _say(who: str, found: AccountStatement) -> None:
         )
 
 
-def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
+def _print(found: AccountStatement, called: dict[bytes, str], labels: dict[bytes, str]) -> None:
     """Print one table for each asset. A long table repeats its heading on each page."""
+    called, by_text = called | labels, {to_json_value(each): label for each, label in labels.items()}
     lines = groupby(found.lines(), lambda line: (line.account, line.asset))
     place, moved = next(lines, (None, iter(())))
     for holding, parts in groupby(found.balances, lambda each: (each.account, each.asset)):
         balances = list(parts)
-        print(f"{balances[0].asset}  {escape_invisible(called.get(holding[0], holding[0].hex()))}")
+        asset, account = by_text.get(holding[1], holding[1]), called.get(holding[0], holding[0].hex())
+        print(escape_invisible(f"{asset}  {account}"))
         rows = _ends("opening", ((each.bucket, each.opening) for each in balances))
         if place == holding:
             while page := list(islice(moved, _PAGE - len(rows))):
-                rows += map(_row, page)
+                rows += (_row(line, by_text) for line in page)
                 if len(rows) == _PAGE:
                     _print_page(rows)
                     rows = []
@@ -136,7 +144,7 @@ def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
                 *(escape_invisible(called.get(side, side.hex()[:16])) for side in (each.debtor, each.creditor)),
                 each.cause.replace("_", " "),
                 f"{Decimal(each.amount):,f}",
-                asset_text(each.asset),
+                labels.get(each.asset) or asset_text(each.asset),
             )
             for each in found.obligations
         ]
@@ -155,11 +163,11 @@ def _ends(what: str, balances: Iterable[tuple[str, Decimal]]) -> list[tuple[str,
     ]
 
 
-def _row(line: Line) -> tuple[str, ...]:
+def _row(line: Line, labels: dict[str, str]) -> tuple[str, ...]:
     what = line.business_cause.replace("_", " ") or line.what
     about = ", ".join(filter(None, (line.own_reference, line.cause_detail))) or line.reference or line.cause_id[:8]
     counterparty = line.business_counterparty if line.business_cause else line.counterparty
-    words = what, counterparty, about, line.bucket
+    words = what, labels.get(counterparty, counterparty), about, line.bucket
     return time_text(line.time_ms).removesuffix(" UTC"), *words, f"{line.amount:+,f}", f"{line.balance:,f}"
 
 
@@ -210,7 +218,7 @@ def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tup
                 )
 
 
-def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
+def _print_json(found: AccountStatement, called: dict[bytes, str], labels: dict[bytes, str]) -> None:
     """Print the statement as one JSON object, streaming its lines."""
     from p2pledger.primitives.text.dates import time_text
 
@@ -238,6 +246,7 @@ def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
         "schema": "p2pledger.statement/1",
         "adds_up": not found.unreconciled_balances,
         "spans": spans,
+        "labels": {to_json_value(each): label for each, label in labels.items()},
         **stale_field(),
     }
     sys.stdout.write(json.dumps(head, ensure_ascii=False)[:-1])

@@ -152,6 +152,7 @@ def read_view(
 
     from p2pledger.client.access.on_demand_names import prefetch
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.labels import names_with_labels
     from p2pledger.client.api.queries import Viewed
 
     remote = RemoteNetwork(directory)
@@ -174,7 +175,7 @@ def read_view(
                 if lists:
                     await _say_retirement(asked, lists)
                 await prefetch(client, names, answer)
-                return answer, names
+                return answer, names if wants_csv() else await names_with_labels(client, names, answer)
 
     return trio.run(run)
 
@@ -234,7 +235,8 @@ def reference_of(field: str, text: str) -> bytes:
 
 
 def who_text(names: Names, account: bytes) -> str:
-    return "" if not account else names.name_of(account) or short_id(account)
+    """Name an account in a table or a sentence. CSV has no labels, so that programs can match its values."""
+    return "" if not account else names.account_label(account) or short_id(account)
 
 
 def time_text(time_ms: int) -> str:

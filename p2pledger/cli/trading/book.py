@@ -57,7 +57,7 @@ def books(
     print_list(
         answer.statement.lines,
         ("book", lambda line: book_name(names, line)),
-        ("security", lambda line: asset_text(line.security)),
+        ("security", lambda line: names.asset_label(line.security)),
         ("money", lambda line: asset_text(line.money)),
         ("phase", _phase),
         (">bid", lambda line: _number(line.ticker.best_bid)),

@@ -49,7 +49,6 @@ def show(
     Example: p2pledger market credit show broker-1
     """
 
-    from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Queries, names: Names) -> Viewed[Limits]:
@@ -70,7 +69,7 @@ def show(
         ("kind", lambda line: line.kind),
         ("account", lambda line: who_text(names, line.account)),
         ("with", lambda line: who_text(names, line.grantor)),
-        ("asset", lambda line: asset_text(line.asset)),
+        ("asset", lambda line: names.asset_label(line.asset)),
         *map(figure, ("limit", "used", "available", "reserved", "peak", "freed")),
         ("ends", lambda line: time_text(line.ends_ms) if line.is_active else "ended"),
         is_quiet=True,

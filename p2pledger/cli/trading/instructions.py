@@ -156,7 +156,6 @@ def instruction_show(
     \b
     Example: p2pledger instruction show T-1
     """
-    from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.responses.charges import InstructionCharges
     from p2pledger.primitives.responses.matching import NO_PLACE
     from p2pledger.primitives.text.amounts import amount_text
@@ -217,7 +216,7 @@ def instruction_show(
     print(
         listing(
             found.participants,
-            ("participant", lambda each: each.name or each.account.hex()[:16]),
+            ("participant", lambda each: who_text(names, each.account)),
             ("", lambda each: "affirmed" if each.affirmed else "not affirmed"),
             ("its code", lambda each: codes.get(each.account, "")),
             ("", lambda each: "holds it" if each.holds else ""),
@@ -230,7 +229,7 @@ def instruction_show(
     columns: tuple[tuple[str, Callable[[LegLine], object]], ...] = (
         ("from", lambda leg: who_text(names, leg.giver)),
         ("to", lambda leg: who_text(names, leg.taker)),
-        ("asset", lambda leg: asset_text(leg.asset)),
+        ("asset", lambda leg: names.asset_label(leg.asset)),
         (">amount", lambda leg: amount_text(leg.amount, leg.decimals)),
     )
     print(listing(found.legs, (">leg", lambda leg: next(number)), *columns))
@@ -365,6 +364,7 @@ def instruction_breaks(who: Annotated[str, typer.Argument(metavar="WHO", help="T
     \b
     Example: p2pledger instruction breaks broker-1
     """
+    from p2pledger.primitives.responses.labels import labelled_differences
 
     async def ask(client: Queries, names: Names) -> Viewed[TradeBreaks]:
         return await fetch_all_pages(partial(client.trade_breaks, account_named_by(names, who)))
@@ -378,7 +378,10 @@ def instruction_breaks(who: Annotated[str, typer.Argument(metavar="WHO", help="T
         return
     rows = []
     for line in sorted(answer.statement.lines, key=lambda line: name(line.ours)):
-        values = [(each.field.replace("_day", " date"), each.ours, each.theirs) for each in line.differences]
+        differences = labelled_differences(
+            line, lambda each: "" if wants_csv() else names.account_label(each), names.asset_label
+        )
+        values = [(each.field.replace("_day", " date"), each.ours, each.theirs) for each in differences]
         for each in [("duplicate", "unmatched", "affirmed")] * line.is_duplicate + values:
             rows.append((name(line.ours), who_text(names, line.theirs.by), name(line.theirs), *each))
     print_rows(("instruction", "counterparty", "its instruction", "field", "ours", "theirs"), rows)

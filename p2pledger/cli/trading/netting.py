@@ -112,7 +112,6 @@ def nets(
     \b
     Example: p2pledger netting nets XNET --party broker-1
     """
-    from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Queries, names: Names) -> Viewed[CycleNets]:
@@ -125,7 +124,7 @@ def nets(
         return
     print_list(
         answer.statement.lines,
-        ("asset", lambda line: asset_text(line.asset)),
+        ("asset", lambda line: names.asset_label(line.asset)),
         ("account", lambda line: who_text(names, line.account)),
         (">gives", lambda line: amount_text(line.gives, line.decimals)),
         (">takes", lambda line: amount_text(line.takes, line.decimals)),
@@ -154,7 +153,6 @@ def legs(
     \b
     Example: p2pledger netting legs XNET --cycle 1 --removed
     """
-    from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Queries, names: Names) -> Viewed[CycleLegs]:
@@ -175,7 +173,7 @@ def legs(
         ("from", lambda line: who_text(names, line.giver)),
         ("to", lambda line: who_text(names, line.taker)),
         (">amount", lambda line: amount_text(line.amount, line.decimals)),
-        ("asset", lambda line: asset_text(line.asset)),
+        ("asset", lambda line: names.asset_label(line.asset)),
         ("outcome", lambda line: line.outcome + f": {who_text(names, line.giver)} was short" * line.is_short),
         is_quiet=True,
     )

@@ -27,8 +27,6 @@ def obligations(who: WhoArgument, query: Query) -> None:
     """
     from decimal import Decimal
 
-    from p2pledger.primitives.names import asset_text
-
     async def ask(client: Queries, names: Names) -> Viewed[Obligations]:
         party = account_named_by(names, who)
         return await fetch_all_pages(partial(client.obligations, party))
@@ -44,7 +42,7 @@ def obligations(who: WhoArgument, query: Query) -> None:
         ("debtor", lambda line: who_text(names, line.debtor)),
         ("creditor", lambda line: who_text(names, line.creditor) + " (for a customer)" * line.is_for_customer),
         (">amount", lambda line: f"{Decimal(line.amount):,f}"),
-        ("(asset)", lambda line: asset_text(line.asset)),
+        ("(asset)", lambda line: names.asset_label(line.asset)),
         ("cause", lambda line: f"{line.cause.replace('_', ' ')} {_source(line.reference)}"),
         ("obligation", lambda line: line.obligation.hex()),
         is_quiet=True,

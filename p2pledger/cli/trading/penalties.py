@@ -76,7 +76,7 @@ def listed(who: WhoArgument, query: Query) -> None:
         (
             "->late",
             lambda line: (
-                f"{amount_text(line.penalty.quantity, line.penalty.decimals)} {asset_text(line.penalty.asset)}"
+                f"{amount_text(line.penalty.quantity, line.penalty.decimals)} {names.asset_label(line.penalty.asset)}"
             ),
         ),
         (

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from copy import copy, deepcopy
-from dataclasses import field, fields, is_dataclass, replace
+from dataclasses import field, replace
 from typing import Final, TypeAlias
 
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.labels import identifiers_in
 from p2pledger.client.api.names import all_decimals
 from p2pledger.client.api.party_cache import PARTIES_PER_LOOKUP, PartyCache
 from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
@@ -147,14 +148,4 @@ def load_parties(names: Names, keys: Iterable[str | bytes]) -> Mapping[str, byte
 async def prefetch(client: Client, names: Names, response: object) -> None:
     """Look up everything in a response that may be an account."""
     if isinstance(names.accounts, _Accounts):
-        await names.accounts.cache.look_up(client, _identifiers_in(response))
-
-
-def _identifiers_in(value: object) -> Iterator[bytes]:
-    if isinstance(value, bytes) and len(value) == 32:
-        yield value
-    elif isinstance(value, list | tuple | dict):
-        for each in value.items() if isinstance(value, dict) else value:
-            yield from _identifiers_in(each)
-    elif is_dataclass(value) and not isinstance(value, Names | type):
-        yield from _identifiers_in([getattr(value, each.name) for each in fields(value)])
+        await names.accounts.cache.look_up(client, (each for each in identifiers_in(response) if len(each) == 32))

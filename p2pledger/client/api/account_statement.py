@@ -28,6 +28,7 @@ from p2pledger.client.api.events import Moved, accounts_and_assets_of, events_of
 from p2pledger.client.api.index import Earlier, open_historical
 from p2pledger.client.api.names import all_decimals
 from p2pledger.client.api.party_cache import PartyCache
+from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.decimals import EXACT, exactly
@@ -194,6 +195,13 @@ class AccountStatement:
     def count_unexplained(self) -> int:
         """Return the number of lines without a business cause, such as those of an index that is being migrated."""
         return int(self._file.execute("SELECT count(*) FROM lines WHERE business_cause = ''").fetchone()[0])
+
+    def identifiers(self) -> set[bytes]:
+        """Return the assets, and the accounts that the statement shows by their identifiers, for ``fetch_labels``."""
+        found = {each for line in self.balances for each in (line.account, asset_id(line.asset))}
+        found.update(each for debt in self.obligations for each in (debt.debtor, debt.creditor, debt.asset))
+        others = self._file.execute("SELECT counterparty FROM lines UNION SELECT business_counterparty FROM lines")
+        return found | {bytes.fromhex(text) for (text,) in others if is_full_id(text)}
 
     def lines(self) -> Iterator[Line]:
         """Yield all lines of the statement by account and asset, in chronological order."""

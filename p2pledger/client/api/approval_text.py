@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
 from fractions import Fraction
 from itertools import chain
@@ -21,6 +22,7 @@ from p2pledger.primitives.market.opening_holdings import find_opening_issue
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalStepLine
+from p2pledger.primitives.responses.labels import security_label
 from p2pledger.primitives.responses.matching import InstructionTerms
 from p2pledger.primitives.responses.views import LegLine
 from p2pledger.primitives.schema.forms import operation_name
@@ -32,13 +34,16 @@ from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 @dataclass(frozen=True, slots=True)
 class ApprovalTotal:
-    """The sum of ``count`` deliveries of one asset between two accounts."""
+    """The sum of ``count`` deliveries of one asset between two accounts. The labels name them for people."""
 
     deliverer: str
     receiver: str
     asset: str
     amount: Decimal
     count: int
+    deliverer_label: str = ""
+    receiver_label: str = ""
+    asset_label: str = ""
 
 
 def operations_of(step: ApprovalStepLine) -> tuple[Operation, ...]:
@@ -80,6 +85,7 @@ class StepDescriber:
 
     def texts(self, names: Names) -> tuple[str, ...]:
         """Return each step in words."""
+        names = self._with_securities(names)
         return tuple(["; ".join(self._describe_step(step, names)) for step in self._steps])
 
     def counts(self) -> Mapping[str, int]:
@@ -88,12 +94,18 @@ class StepDescriber:
 
     def totals(self, names: Names) -> tuple[ApprovalTotal, ...]:
         """Return the sums that the pending steps transfer, instruct or affirm."""
+        names = self._with_securities(names)
         amounts: dict[tuple[bytes, bytes, bytes], list[int]] = {}
         for operation in self.pending_operations():
             affirmed = self._terms(operation) if isinstance(operation, Affirm) else None
             for leg in affirmed.legs if affirmed else _legs_of(operation):
                 amounts.setdefault((leg.asset, leg.giver, leg.taker), []).append(leg.amount)
         return tuple([_total(Leg(a, b, asset, sum(x)), len(x), names) for (asset, a, b), x in sorted(amounts.items())])
+
+    def _with_securities(self, names: Names) -> Names:
+        """Add the securities' labels, which a node of an earlier release does not give."""
+        labels = {asset: security_label(asset, name) for asset, name in self.securities.items()}
+        return replace(names, labels={**labels, **names.labels})
 
     def _transactions(self, step: ApprovalStepLine) -> Iterator[Sequence[Operation]]:
         """Yield a step's own operations, and then those of each draft that it posts or signs."""
@@ -133,7 +145,7 @@ class StepDescriber:
                 yield self._describe(operation, names)
             if issue:
                 units = _total(Leg(issue.target, issue.target, issue.asset, issue.amount), 1, names)
-                yield f"issue {units.amount:,f} {units.asset} to {units.receiver} as an opening holding"
+                yield f"issue {units.amount:,f} {units.asset_label} to {units.receiver_label} as an opening holding"
 
     def _describe(self, operation: Operation, names: Names) -> str:
         name = operation_name(type(operation))
@@ -143,7 +155,7 @@ class StepDescriber:
         if isinstance(operation, SignDraft | ExecuteDraft):
             return f"sign draft {operation.draft.hex()[:8]}"
         terms = [_leg_text(leg, names) for leg in _legs_of(operation)]
-        terms += self._trade_terms(_legs_of(operation), names)
+        terms += self._price_terms(_legs_of(operation), names)
         omitted = {"salt", "legs"} if terms or isinstance(operation, Affirm) else {"salt"}
         if isinstance(operation, Instruct):
             name = f"{name} {escape_invisible(operation.own_reference)}".strip()
@@ -151,7 +163,7 @@ class StepDescriber:
         if isinstance(operation, Transfer) and operation.reference:
             terms.append(f"reference {escape_invisible(repr(operation.reference))}")
         if found := self._terms(operation):
-            legs = ", ".join([*(_leg_text(leg, names) for leg in found.legs), *self._trade_terms(found.legs, names)])
+            legs = ", ".join([*(_leg_text(leg, names) for leg in found.legs), *self._price_terms(found.legs, names)])
             name = f"{name} {escape_invisible(found.own_reference or found.reference)}".strip()
             terms.append(f"{'so far ' * bool(terms)}({legs}, on {day_text(found.settle_day)})")
         elif isinstance(operation, Affirm) and operation.instruction in self.instructions:
@@ -160,11 +172,9 @@ class StepDescriber:
         terms += [f"{label.strip()} {value}" for label, value in rows if label.split()[0] not in omitted]
         return f"{name}: {', '.join(terms)}"
 
-    def _trade_terms(self, legs: Sequence[Leg | LegLine], names: Names) -> Iterator[str]:
-        """Yield the names of the securities in these legs, and the price if one is delivered for one payment."""
+    def _price_terms(self, legs: Sequence[Leg | LegLine], names: Names) -> Iterator[str]:
+        """Yield the price, if these legs deliver one security for one payment."""
         deliveries = [leg for leg in legs if leg.asset in self.securities]
-        for name in filter(None, dict.fromkeys(self.securities[leg.asset] for leg in deliveries)):
-            yield f"security {escape_invisible(repr(name))}"
         if len(deliveries) != 1 or not (delivery := deliveries[0]).amount:
             return
         payments = [x for x in legs if x is not delivery and (x.giver, x.taker) == (delivery.taker, delivery.giver)]
@@ -197,7 +207,9 @@ def _legs_of(operation: Operation) -> Sequence[Leg | LegLine]:
 def _total(leg: Leg | LegLine, count: int, names: Names) -> ApprovalTotal:
     deliverer, receiver = (escape_invisible(names.name_of(each) or each.hex()) for each in (leg.giver, leg.taker))
     amount = amount_of(leg.amount, names.decimals.get(leg.asset, 0))
-    return ApprovalTotal(deliverer, receiver, asset_text(leg.asset), amount, count)
+    labels = [escape_invisible(names.account_label(each) or each.hex()) for each in (leg.giver, leg.taker)]
+    asset = escape_invisible(names.asset_label(leg.asset))
+    return ApprovalTotal(deliverer, receiver, asset_text(leg.asset), amount, count, labels[0], labels[1], asset)
 
 
 def _leg_text(leg: Leg | LegLine, names: Names) -> str:
@@ -205,4 +217,4 @@ def _leg_text(leg: Leg | LegLine, names: Names) -> str:
 
 
 def total_text(total: ApprovalTotal) -> str:
-    return f"{total.deliverer} delivers {total.amount:,f} {total.asset} to {total.receiver}"
+    return f"{total.deliverer_label} delivers {total.amount:,f} {total.asset_label} to {total.receiver_label}"

@@ -22,6 +22,7 @@ from p2pledger.client.api.client import Client, Outcome, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.drafts import Draft, format_columns
 from p2pledger.client.api.idempotency import request_digest
+from p2pledger.client.api.labels import names_with_labels
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, no_signers_error
 from p2pledger.client.api.order_disclosure import confirm_disclosure
 from p2pledger.client.api.outbox import digest_of
@@ -153,6 +154,7 @@ class ApprovalQueue:
 
         async def describe() -> ApprovalRequest:
             names = await names_with_descriptions(self.client, self.names, describer.pending_operations())
+            names = await names_with_labels(self.client, names, describer.instructions)
             describer.securities = await fetch_security_names(self.client, describer.assets())
             account = escape_invisible(names.name_of(line.by) or line.by.hex())
             words = describer.texts(names), describer.counts(), describer.totals(names)

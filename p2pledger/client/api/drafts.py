@@ -285,7 +285,7 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
 
 def _display_fields(operation: Operation, names: Names) -> dict[str, Any]:
     """Return the fields of an operation, with the known terms of the records and the order book that it names."""
-    plain = format_operation_fields(operation, names)
+    plain = format_operation_fields(operation, names.for_display())
     for item in operation.form:
         if isinstance(item, Reference) and (summary := names.records.get(getattr(operation, item.name))):
             plain[item.name] = f"{summary} ({plain[item.name]})"

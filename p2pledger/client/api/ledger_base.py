@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from p2pledger.client.api.amendments import AMENDING_OPERATIONS, with_current_terms
 from p2pledger.client.api.client import Client, Outcome
+from p2pledger.client.api.customers import fetch_units_at_brokers
 from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
 from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, account_fields, is_eligible, named_signers
@@ -451,13 +452,22 @@ class LedgerBase:
 
     @checks_arguments
     async def holdings(
-        self, who: str, *, at: str | int = "", confidential: bool = False, available: bool = False
+        self,
+        who: str,
+        *,
+        at: str | int = "",
+        confidential: bool = False,
+        available: bool = False,
+        at_brokers: bool = False,
     ) -> Holdings:
         """Return an account's free amounts, by asset. They include frozen units, unless ``available`` is set.
 
         ``at`` selects an earlier state: a height, a time (``2026-03-02T17:00+08:00``), or the end of a date. That needs
         a node with an index (``--index``). ``confidential`` returns the unfrozen notes, and needs the owner's key.
+        ``at_brokers`` returns instead what brokers hold for this customer, as far as the reader may know it.
         """
+        if confidential and at_brokers:
+            raise InvalidInput("confidential and at_brokers exclude each other", code="usage")
         if confidential:
             if at != "":
                 raise InvalidInput("confidential holdings cannot be read at an earlier height", code="usage")
@@ -465,6 +475,8 @@ class LedgerBase:
             return Holdings({asset_text(line.asset): amount_of(line.free, line.decimals) for line in lines})
 
         async def fetch_units(source: Queries, account: bytes) -> dict[bytes, int]:
+            if at_brokers:
+                return await fetch_units_at_brokers(source, account, available=available)
             free = {line.asset: line.free for line in (await source.holdings(account)).lines}
             if not available:
                 return free

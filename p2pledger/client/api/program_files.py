@@ -11,6 +11,7 @@ from hashlib import sha256
 from typing import Any, Final
 
 from p2pledger.client.api.book_names import names_with_books, resolve_account
+from p2pledger.client.api.labels import names_with_labels
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.prefixes import ambiguous_prefix_error, is_full_id
 from p2pledger.client.api.queries import Queries, Viewed
@@ -205,4 +206,5 @@ async def names_with_descriptions(client: Queries, names: Names, operations: Seq
                 ):
                     calls[one.id, one.bytecode] = f"template {call_text(known.name, arguments)}"
     records = {**names.records, **await fetch_summaries(client, operations)}
+    names = await names_with_labels(client, names, list(operations))
     return replace(names, program_calls=calls, program_warnings=warnings, records=records)

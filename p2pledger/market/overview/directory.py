@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -17,12 +17,14 @@ from p2pledger.market.reading.redaction import Redacted
 from p2pledger.market.reading.similar_names import candidate_parties
 from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, nearest_name
+from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, asset_text, nearest_name
+from p2pledger.primitives.responses.labels import MAX_LABELS, LabelLine, Labels
 from p2pledger.primitives.responses.views import Directory, DirectoryLine, KeeperLine, Readers, Signers
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Blob, ListOf, Operation
 
 __all__ = ["directory", "readers", "signers"]
 
+IDENTIFIERS: Final = ListOf("identifiers", Blob("identifier", 16, 32), 1, MAX_LABELS)
 _PRIVATE: Final[Mapping[int, Callable[[bytes], bool]]] = {
     **dict.fromkeys((Table.CONTRACTS, Table.REPOS, Table.CREDIT), lambda key: False),
     Parked.table: lambda key: key[0] != Parked.kind,
@@ -61,6 +63,22 @@ def nearest_party(read: Reading, fields: Fields) -> Directory:
 
 def _party_line(account: bytes, party: Party) -> DirectoryLine:
     return DirectoryLine(account, party.name, party.roles, party.lei, party.country, account)
+
+
+def labels(read: Reading, fields: Fields) -> Labels:
+    """Return the names of accounts and securities as people read them, such as a sub-account's broker and customer."""
+    return Labels(tuple(label_lines(read, IDENTIFIERS.read(fields))))
+
+
+def label_lines(read: Reading, identifiers: Iterable[bytes]) -> Iterator[LabelLine]:
+    for each in identifiers:
+        label = plain = ""
+        if len(each) == 32:
+            label, plain = read.labels.account(each), read.name(each)
+        elif len(each) == 16 and read.books.asset(each):
+            label, plain = read.labels.asset(each), asset_text(each)
+        if label != plain:
+            yield LabelLine(each, label)
 
 
 def signers(read: Reading, fields: Fields) -> Signers:

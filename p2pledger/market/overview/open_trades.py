@@ -35,6 +35,7 @@ from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
+from p2pledger.primitives.responses.labels import differences_text, labelled_differences
 from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTrades, OwnReferences, TradeAction
 
 _MAX_SCANNED: Final = 2_000
@@ -112,7 +113,7 @@ class _Queue:
             code, why, near = "OTHR", "it may repeat a trade that you have affirmed", None
         elif near and near.differences:
             code = near.differences[0].code
-            why = "; ".join(f"{x.field.replace('_day', ' date')} {x.ours} against {x.theirs}" for x in near.differences)
+            why = differences_text(labelled_differences(near, read.labels.account, read.labels.asset))
         elif wait:
             code, why = wait.code, wait.sentence
         elif not is_matched and not row.conflict and row.counterparty and row.processing is Processing.ACCEPTED:

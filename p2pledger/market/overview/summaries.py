@@ -44,8 +44,8 @@ def _action_text(read: Reading, row: ActionRow) -> str:
     terms = row.terms
     if changing := read.books.row(Reorganisation, Reorganisation.key(terms.id)):
         kind = reorganisation_views.kind_of(changing.terms).replace("_", " ")
-        return f"{kind} of {asset_text(terms.asset)}: {reorganisation_views.terms_text(read, changing.terms)}"
-    return f"{terms.kind.name.lower()} of {asset_text(terms.asset)}, payable on {day_text(terms.payment_day)}"
+        return f"{kind} of {read.labels.asset(terms.asset)}: {reorganisation_views.terms_text(read, changing.terms)}"
+    return f"{terms.kind.name.lower()} of {read.labels.asset(terms.asset)}, payable on {day_text(terms.payment_day)}"
 
 
 def _delivery_text(read: Reading, amount: int, asset: bytes, deliverer: bytes, receiver: bytes) -> str:

@@ -6,7 +6,9 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.conditions.parties import sub_accounts_of
 from p2pledger.market.feature import NotApplicable
+from p2pledger.market.features.parties.customers import task_for_customer
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import U64_MAX, Fields
@@ -34,11 +36,13 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
     accounts.update(islice(of_customers, MAX_SUB_ACCOUNTS))
     lines: list[TaskLine] = []
     if any(of_customers):
-        sentence = f"this list covers only {MAX_SUB_ACCOUNTS:,} sub-accounts: ask for the tasks of each customer"
+        sentence = f"this list covers only {MAX_SUB_ACCOUNTS:,} sub-accounts: ask for the tasks of each BROKER/CUSTOMER"
         lines.append(TaskLine("check_sub_accounts", party, party, 0, sentence))
     for feature in FEATURES:
         if not isinstance(feature.tasks, NotApplicable):
             lines += feature.tasks(read, accounts)
+    if any(sub_accounts_of(read.books, party)):
+        lines = [task_for_customer(read, party, line) for line in lines]
     lines.sort(key=_position)
     return Tasks(party, read.name(party), read.place.time_ms, tuple(lines))
 

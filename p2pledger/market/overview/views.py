@@ -80,6 +80,7 @@ _ALL: Final = (
     # Parties are public. Their accounts are listed only for readers who may read everything.
     View("directory", directory.directory, (Account("after", optional=True),), Tells.PUBLIC),
     View("nearest_party", directory.nearest_party, (Text("name", 1, MAX_PARTY_NAME_BYTES),), Tells.PUBLIC),
+    View("labels", directory.labels, (directory.IDENTIFIERS,), Tells.OWN),
     View("signers", directory.signers, (_OPERATIONS,), Tells.PUBLIC),
     View("readers", directory.readers, (), Tells.PUBLIC),
     View("shortages", shortages.shortages, (_OPERATIONS,), Tells.OWN),

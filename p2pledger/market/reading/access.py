@@ -24,6 +24,7 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, Postponed
 from p2pledger.market.reading.indexes import COMPLETE, Index, all_parts, listed_parts, progress_of
+from p2pledger.market.reading.labels import Labeller
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, Value, decode, encode
@@ -84,8 +85,20 @@ class Reading:
         """Return the name of an account's party; empty if it has none, or the reader may not know it."""
         return self.name(party_of(self.known, account))
 
+    @cached_property
+    def labels(self) -> Labeller:
+        """The names of accounts and assets, as this reader may know them."""
+        return Labeller(self.books, self.known, self.scope)
+
     def called(self, account: bytes) -> str:
-        """Return the name of an account's party if the reader may know it, or else the account's first 16 digits."""
+        """Name an account in a sentence: as ``BROKER/CUSTOMER`` if the reader may know that, or else by its party."""
+        return self.labels.sub_account(account) or self.owner_text(account)
+
+    def owner_text(self, account: bytes) -> str:
+        """Return the name of an account's party if the reader may know it, or else the account's first 16 digits.
+
+        It never names a customer, so it suits text that both firms of a trade read.
+        """
         return self.owner_name(account) or account.hex()[:16]
 
     def rows_with(self, kind: type[RowT], value: Value, after: bytes = b"") -> Iterator[tuple[bytes, RowT]]:

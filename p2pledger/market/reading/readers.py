@@ -190,7 +190,7 @@ class Reader:
 
     def may_read_asset(self, asset: bytes) -> bool:
         """Return whether the reader may read all holdings of an asset."""
-        return self.reads_all or any(map(self._signs_for, self._of_asset(asset)))
+        return self.reads_all or any(map(self.signs_for, self._of_asset(asset)))
 
     def looks_through(self, account: bytes, asset: bytes | None = None, customer: bytes = b"") -> bool:
         """Return whether the reader may know the customers behind an account, or is that ``customer``.
@@ -200,7 +200,7 @@ class Reader:
         entitled = (party for party, _ in entitled_to(self._books, account, asset))
         is_entitled = (
             self.all_because == NODES
-            or any(map(self._signs_for, filter(None, (customer, *entitled))))
+            or any(map(self.signs_for, filter(None, (customer, *entitled))))
             or (not self.is_guest and any(is_supervisor(self._books, party) for party in self.parties()))
         )
         if is_entitled:
@@ -344,7 +344,7 @@ class Reader:
 
     def parties(self) -> list[bytes]:
         """Return the party accounts that match the session's name and that the session's key can sign for."""
-        return list(filter(self._signs_for, dict.fromkeys(self._named())))
+        return list(filter(self.signs_for, dict.fromkeys(self._named())))
 
     @property
     def is_withdrawn(self) -> bool:
@@ -379,7 +379,7 @@ class Reader:
             return "this network is open"
         if self._is_node(state):
             return NODES
-        if any(is_supervisor(self._books, party) and self._signs_for(party) for party in self._named()):
+        if any(is_supervisor(self._books, party) and self.signs_for(party) for party in self._named()):
             return SUPERVISORS
         return ""
 
@@ -396,12 +396,12 @@ class Reader:
             yield later
 
     def _because(self, account: bytes, asset: bytes | None) -> str:
-        if self._signs_for(account):
+        if self.signs_for(account):
             return "who signs for an account sees it"
         for party, why in entitled_to(self._books, account, asset):
-            if self._signs_for(party):
+            if self.signs_for(party):
                 return why
-        if asset is not None and any(map(self._signs_for, self._of_asset(asset))):
+        if asset is not None and any(map(self.signs_for, self._of_asset(asset))):
             return "issuers see who holds what they have issued"
         return ""
 
@@ -413,7 +413,7 @@ class Reader:
         if row is not None:
             yield row.issuer
 
-    def _signs_for(self, account: bytes) -> bool:
+    def signs_for(self, account: bytes) -> bool:
         row = self._books.account(account)
         return row is not None and any(key == self.key for key, _ in row.policy.keys)
 

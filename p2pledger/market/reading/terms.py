@@ -13,7 +13,6 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.contracts import AgreeContract
-from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.forms import Operation
@@ -27,18 +26,19 @@ _IDENTIFIER: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56,}\b")
 
 
 def units_text(read: Reading, amount: int, asset: bytes) -> str:
-    """Describe an amount, such as ``1,050.25 CNY@ICBC``."""
-    return f"{amount_text(amount, read.decimals(asset))} {asset_text(asset)}"
+    """Describe an amount, such as ``1,050.25 CNY@ICBC`` or ``40 Bond 2032 (DE0001102580@CSD)``."""
+    return f"{amount_text(amount, read.decimals(asset))} {read.labels.asset(asset)}"
 
 
 def terms_text(read: Reading, operation: Operation) -> str:
     """Describe the fields of an operation that differ from their defaults. A long text ends with an ellipsis."""
     named = list(dict.fromkeys(_identifiers(operation.values())))
     accounts = [each for each in named if len(each) == 32][:_MAX_NAMED]
-    parties = {name: each for each in accounts if (name := read.name(each))}
     decimals = {each: read.decimals(each) for each in named if len(each) == 16}
+    labels = {each: read.labels.account(each) for each in accounts}
+    labels |= {each: read.labels.asset(each) for each in decimals if read.books.asset(each)}
     defaults = {each.name for each in fields(operation) if getattr(operation, each.name) == each.default}
-    plain = format_operation_fields(operation, Names(parties, decimals))
+    plain = format_operation_fields(operation, Names(decimals=decimals, labels=labels).for_display())
     if isinstance(operation, AgreeContract | ServiceBond):
         with suppress(PeerFault):  # Posting a draft does not validate them.
             written = dict(Terms.decode(operation.terms).written)

@@ -162,6 +162,22 @@ class Names:
     """The summaries of the records that have been looked up, by identifier (``api/signer_context.py``)."""
     key_names: Mapping[bytes, Mapping[bytes, str]] = dataclasses.field(default_factory=dict, kw_only=True)
     """The names that accounts have given to their keys, by account and key, as far as they have been looked up."""
+    labels: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
+    """The labels of the accounts and securities that have been looked up (``api/labels.py``)."""
+    formats_labels: bool = dataclasses.field(default=False, kw_only=True)
+    """Whether formatted fields show labels, which people read and the parser does not."""
+
+    def account_label(self, account: bytes) -> str:
+        """Return an account's name for people, such as ``Alder/Carla``; empty if only its identifier is known."""
+        return self.labels.get(account) or self.name_of(account) or ""
+
+    def asset_label(self, asset: bytes) -> str:
+        """Return an asset's name for people, such as ``Bond 2032 (DE0001102580@CSD)``."""
+        return self.labels.get(asset) or asset_text(asset)
+
+    def for_display(self) -> Names:
+        """Return a resolver that formats fields with labels."""
+        return dataclasses.replace(self, formats_labels=True)
 
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party or of a node's account, as ``find_account`` reads it back."""
@@ -519,6 +535,8 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
     if isinstance(field, Amount | TimeMs | Day) and field.zero and not value:
         return field.zero
     match field:
+        case Account() | AssetName() if names.formats_labels and names.labels.get(value):
+            return names.labels[value]
         case Account():
             return (names.name_of(value) if value else "") or bytes.hex(value)
         case AssetName():

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 
 from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, operations_of
 from p2pledger.client.api.approvals import OPEN_STATUSES
+from p2pledger.client.api.labels import identifiers_in
 from p2pledger.client.api.signer_context import referenced_records
 from p2pledger.market.features.approvals.rules import ApprovalRow
 from p2pledger.market.features.approvals.views import request_line, requests_of
@@ -19,6 +20,7 @@ from p2pledger.market.reading.budget import page_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.schema.field_types import Account, Reference
@@ -72,7 +74,8 @@ def approval(look: ReadContext, approval: Reference) -> ApprovalDetail:
         page = look.view("approval", approval, page.next)
         steps += page.lines
     words = _describer(look, steps)
-    return ApprovalDetail(page.request, steps, _texts(look, words), words.counts(), words.totals(look.names))
+    names = _names(look, words)
+    return ApprovalDetail(page.request, steps, words.texts(names), words.counts(), words.totals(names))
 
 
 def posted_drafts(look: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> DescribedDrafts:
@@ -83,7 +86,8 @@ def posted_drafts(look: ReadContext, who: _Who = b"", after: _After = b"", limit
     found = merge(*((draft for draft, row in rows if row.status is DraftStatus.OPEN) for rows in sources))
     lines, cursor = page_of((look.view("posted_draft", x) for x, _ in groupby(found)), lambda x: x.id, after, limit)
     steps = tuple([ApprovalStepLine(number, "pending", "", line.operations) for number, line in enumerate(lines)])
-    return DescribedDrafts(tuple(map(DescribedDraft, lines, _texts(look, _describer(look, steps)))), cursor)
+    words = _describer(look, steps)
+    return DescribedDrafts(tuple(map(DescribedDraft, lines, words.texts(_names(look, words)))), cursor)
 
 
 def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDescriber:
@@ -100,10 +104,11 @@ def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDe
     return describer
 
 
-def _texts(look: ReadContext, describer: StepDescriber) -> tuple[str, ...]:
-    batches = referenced_records(describer.pending_operations())
+def _names(look: ReadContext, describer: StepDescriber) -> Names:
+    batches = referenced_records(operations := describer.pending_operations())
     records = {line.id: line.summary for each in batches for line in look.view("record_summaries", each).lines}
-    return describer.texts(replace(look.names, records=records))
+    labels = look.labels(identifiers_in([operations, describer.instructions]))
+    return replace(look.names, records=records, labels=labels)
 
 
 def _accounts(look: ReadContext, who: bytes) -> list[bytes] | None:

@@ -8,7 +8,7 @@ lost it for earlier heights.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from copy import copy
 from difflib import get_close_matches
@@ -24,6 +24,7 @@ from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.retention.views import explained
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.reader import PastState
+from p2pledger.market.overview.directory import label_lines
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.readers import NotEntitled
@@ -94,6 +95,7 @@ class ReadContext:
         self.names = names_of(self.read.books, self.past.genesis.engine)
         self._called: dict[bytes, str] = {}
         self._owners: dict[bytes, str] = {}
+        self._labels: dict[bytes, str] = {}
 
     @property
     def is_late(self) -> bool:
@@ -162,6 +164,15 @@ class ReadContext:
         if account not in self._owners:
             self._owners[account] = self.read.owner_name(account)
         return self._owners[account]
+
+    def sub_account_label(self, account: bytes) -> str:
+        if account not in self._labels:
+            self._labels[account] = self.read.labels.sub_account(account)
+        return self._labels[account]
+
+    def labels(self, identifiers: Iterable[bytes]) -> dict[bytes, str]:
+        """Return the labels of these accounts and assets, where they say more than a party's name or a code."""
+        return {line.id: line.label for line in label_lines(self.read, set(identifiers))}
 
     def decimals(self, asset: bytes) -> int:
         return self.read.decimals(asset)

@@ -5,6 +5,7 @@
     ``...day``                     a date
     bytes                          hexadecimal digits; assets, registers and instruments by their names
     a party, market or asset       a second field in _name (for a list: _names); for a party's other accounts, in _owner
+    a customer's sub-account       also a field in _label, if the reader may know the customer
     an enumeration                 the name of its member, in lower case
 
 Responses of views follow these rules already, so a new one needs nothing here.
@@ -48,6 +49,10 @@ class Telling(Protocol):
         """Return the name of an account's party; empty if it has none, or the reader may not know it."""
         ...
 
+    def sub_account_label(self, account: bytes) -> str:
+        """Return ``BROKER/CUSTOMER``; empty unless the reader may know the customer of this sub-account."""
+        ...
+
     def decimals(self, asset: bytes) -> int: ...
 
 
@@ -55,7 +60,7 @@ class _NoNames:
     def called(self, account: bytes) -> str:
         return ""
 
-    owner_name = called
+    owner_name = sub_account_label = called
 
     def decimals(self, asset: bytes) -> int:
         raise LookupError("formatting an amount needs a ledger state, to look up the asset's decimals")
@@ -147,6 +152,7 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
         if may_be_named and hint is bytes:
             named[f"{name}_name"] = {"type": "string", "description": "The name of the party, market or asset."}
             named[f"{name}_owner"] = {"type": "string", "description": f"The party that owns the account {name}."}
+            named[f"{name}_label"] = {"type": "string", "description": "A sub-account's name, as BROKER/CUSTOMER."}
         elif may_be_named:
             named[f"{name}_names"] = {"type": "array", "items": {"type": "string"}}
         writers.append((field.name, name, may_be_named, shape.write))
@@ -178,6 +184,8 @@ def _name_beside(told: dict[str, Any], name: str, value: Any, telling: Telling) 
             told.setdefault(f"{name}_name", called)
         elif len(value) == 32 and (owner := telling.owner_name(value)):
             told.setdefault(f"{name}_owner", owner)
+            if label := telling.sub_account_label(value):
+                told.setdefault(f"{name}_label", label)
     elif any(names := [telling.called(one) if len(one) == 32 else "" for one in value]):
         told.setdefault(f"{name}_names", names)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
 from typing import Annotated, Final
@@ -10,10 +11,12 @@ from typing import Annotated, Final
 import trio
 
 from p2pledger.client.api.account_statement import SHARE_BUCKET, Balance, Line, account_statement
+from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.read_context import ANSWER_S, ReadContext, TooLong
 from p2pledger.services.web.resources import Resource, do
 from p2pledger.services.web.services import Errand
@@ -28,13 +31,14 @@ class StatementAnswer:
     """A statement of account.
 
     ``adds_up``: the lines lead from each opening balance to its closing balance. ``obligations``: the debts that
-    were open at the close.
+    were open at the close. ``labels``: the names of the securities, and of the counterparties that are no parties.
     """
 
     adds_up: bool
     balances: tuple[Balance, ...]
     lines: tuple[Line, ...]
     obligations: tuple[ObligationLine, ...] = ()
+    labels: Mapping[str, str] = field(default_factory=dict)
 
 
 async def statement(
@@ -69,9 +73,16 @@ async def statement(
             if any(each.frozen for each in balances):
                 balances = await errand.look(partial(_hide_customers_freezes, balances))
             if len(lines) + len(owed) <= MOST_LINES:
-                return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed)
+                labels = await errand.look(partial(_labels, balances, lines))
+                return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed, labels)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MOST_LINES:,} lines, or takes too long", hint=hint)
+
+
+def _labels(balances: tuple[Balance, ...], lines: tuple[Line, ...], look: ReadContext) -> dict[str, str]:
+    others = {each for line in lines for each in (line.counterparty, line.business_counterparty) if is_full_id(each)}
+    labels = look.labels([*map(bytes.fromhex, others), *(asset_id(each.asset) for each in balances)])
+    return {to_json_value(each): label for each, label in labels.items()}
 
 
 def _hide_customers_freezes(balances: tuple[Balance, ...], look: ReadContext) -> tuple[Balance, ...]:

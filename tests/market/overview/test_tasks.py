@@ -33,7 +33,18 @@ from tests.market.features.corporate_actions.bonds import bond
 from tests.market.features.drafts.drafts import posting
 from tests.market.features.netting.house import NET, house, join
 from tests.market.features.offerings.raising import offering, opened
-from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, ROLES, START_MS, account, founded, with_money
+from tests.market.market_world import (
+    BOND,
+    BOND_LABEL,
+    CASH,
+    DAY_MS,
+    HOUR_MS,
+    ROLES,
+    START_MS,
+    account,
+    founded,
+    with_money,
+)
 from tests.market.reading.full_market import write
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, dvp, instruct, matched, salt
@@ -165,7 +176,7 @@ def test_frozen_units_are_not_free_and_cover_no_trade(world):
     [line] = [each for each in ask(world, "alice", Investor, "investor", ALICE, ALICE) if each.asset == BOND]
     assert (line.free, line.encumbered) == (5, 995)
     [task] = [each for each in tasks(world, "alice") if each.reference == trade.id]
-    assert task.sentence.endswith(f"is not covered while 995 {BOND_NAME} are frozen")
+    assert task.sentence.endswith(f"is not covered while 995 {BOND_LABEL} are frozen")
 
 
 def test_a_draft_shows_its_terms_and_its_poster_learns_of_a_refusal(world):
@@ -174,7 +185,7 @@ def test_a_draft_shows_its_terms_and_its_poster_learns_of_a_refusal(world):
     world.do([post, SignDraft(post.id, ISSUER)], "alice", "issuer")
     [task] = tasks(world, "csdc")
     assert "signed by issuer" in task.sentence
-    assert rf"question Merge\nwith Acme?, assets {BOND_NAME}" in task.sentence
+    assert rf"question Merge\nwith Acme?, assets {BOND_LABEL}" in task.sentence
     do(world, "csdc", "decline_draft", draft=post.id.hex(), by="csdc", reason="wrong date")
     assert kinds(world, "alice") == kinds(world, "issuer") == [("review_draft", post.expires_ms)]
     assert tasks(world, "alice")[0].sentence.endswith("was declined by csdc: wrong date")
@@ -254,7 +265,7 @@ def test_a_named_taker_is_told_of_an_offer_until_it_is_taken(world):
     world.do([made, offer(ALICE, b"")], "alice")
     [task] = tasks(world, "bob")
     assert (task.what, task.reference, task.deadline_ms) == ("take_offer", made.id, made.expires_ms)
-    assert task.sentence == f"alice offers you 3 lots, each 2 {BOND_NAME} for 1.50 CNY@ICBC"
+    assert task.sentence == f"alice offers you 3 lots, each 2 {BOND_LABEL} for 1.50 CNY@ICBC"
     assert tasks(world, "alice") == tasks(world, "carol") == ()
     world.do(TakeOffer(task.reference, BOB, 3), "bob")
     assert tasks(world, "bob") == ()
@@ -369,7 +380,7 @@ def test_frozen_units_count_in_a_shortfall_and_a_blocked_trade_uses_none(world):
     order(world, Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=400)
     found = {each.reference: each for each in tasks(world, "alice")}
     assert [found[each].what if each in found else "" for each in trades] == ["restricted", "", "cover"]
-    assert f"lacks 950 {BOND_NAME}" in found[trades[2]].sentence
+    assert f"lacks 950 {BOND_LABEL}" in found[trades[2]].sentence
     world.pass_days(3)
     assert world.free("bob", BOND) == 1_050
 
@@ -394,7 +405,7 @@ def test_a_customer_learns_that_its_share_of_an_omnibus_account_is_frozen(subjec
     freeze = order(world, **{subject: account("broker")})
     [task] = tasks(world, "dave")
     assert (task.what, task.reference) == ("restricted", BOND)
-    assert task.sentence == f"your 30 {BOND_NAME} at broker cannot move: the omnibus account is frozen"
+    assert task.sentence == f"your 30 {BOND_LABEL} at broker cannot move: the omnibus account is frozen"
     assert tasks(world, "dave", reader="bob") == ()
     close(world)
     assert [each.what for each in tasks(world, "dave")] == ["restricted"]

@@ -132,6 +132,8 @@ def market():
             "gracePeriod": "P1D",
         }
     )  # fmt: skip
+    shares = [Allocate(POOL, b"", account("regulator"), asset, 5) for asset in (BOND, CASH)]  # The tests' reader.
+    world.do([Transfer(BOB, POOL, CASH, 5), *shares], "bob", "broker")
     for days, other in enumerate(OTHERS, 1):
         world.do(Allocate(POOL, b"", account(other), BOND, 10), "broker")
         world.do(AgreeContract(ALICE, account(other), salt(), loan.encode()), "alice", other)
@@ -188,6 +190,7 @@ def market():
         **company,
         **programs,
         "face_values()": {"asset": b""}, "only": "", "records": (vote.id,), "instructions": (bytes(32),),
+        "identifiers": (ALICE, BOND), "customer_holdings()": {"party": account("regulator")},
         "notes()": {"asset": CASH}, "note": bytes(32), "approval": request[0].id,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft", "escrow"), bytes(32)),

@@ -246,6 +246,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "rivals": ((trade.id,),),
         "frozen_units": ((ALICE,), b""),
         "key_names": (ALICE,),
+        "labels": ((ALICE,),),
+        "customer_holdings": (ALICE, b""),
         "record_summaries": ((repo.id, loan.id),),
         "own_references": ((trade.id,),),
         "trade_breaks": (ALICE, b""),

@@ -60,7 +60,8 @@ SINGLE = {
     "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
     "the operations in the question": "booking_warnings explain present_terms shortages side_answers signers",
-    "the accounts or records in the question": "frozen_units own_references record_summaries rivals venue_standing",
+    "the accounts or records in the question": "frozen_units labels own_references record_summaries rivals "
+    "venue_standing",
 }
 """The views that need no cursor, by their subject."""
 

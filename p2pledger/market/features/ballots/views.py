@@ -222,7 +222,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             continue
         tallies, principals = tallies_of(read.books, identifier), dict[bytes, set[bytes]]()
         voters = list(islice(_voters(read, identifier, accounts), len(accounts) + MAX_VOTERS + 1))
-        has_more, what = len(voters) > len(accounts) + MAX_VOTERS, f'"{row.terms.question}"'
+        has_more, what = len(voters) > len(accounts) + MAX_VOTERS, vote_text(read, row)
         for voter in dict.fromkeys([*map(Voter, sorted(accounts)), *voters]):
             lines = list(_lines(read, row, tallies, voter))
             uncast = [line for line in lines if line.cast_as in ("", "custodian")]
@@ -237,10 +237,17 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             yield TaskLine("cast_ballot", identifier, proxy, row.closes_ms, f"vote on {what} as the proxy of {who}")
 
 
+def vote_text(read: Reading, row: VoteRow) -> str:
+    """Name a vote by its question and its company."""
+    return f'"{row.terms.question}" at {read.called(row.terms.by)}'
+
+
 def _holder_task(read: Reading, row: VoteRow, lines: list[BallotLine]) -> TaskLine:
     first = lines[0]
-    held = " and ".join(f"{amount_text(line.available, line.decimals)} of {asset_text(line.asset)}" for line in lines)
-    sentence = f'cast your votes on "{row.terms.question}": {held}'
+    held = " and ".join(
+        f"{amount_text(line.available, line.decimals)} of {read.labels.asset(line.asset)}" for line in lines
+    )
+    sentence = f"cast your votes on {vote_text(read, row)}: {held}"
     if first.omnibus:
         sentence += f", held through {read.called(first.omnibus)}"
     if any(line.cast_by for line in lines):

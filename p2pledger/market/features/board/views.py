@@ -109,7 +109,7 @@ def _tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         if row.expires_ms < read.place.time_ms:
             continue
         line = line_of(read, identifier, row)
-        terms = f"{line.side} {line.quantity} {asset_text(row.security)}"
+        terms = f"{line.side} {line.quantity} {read.labels.asset(row.security)}"
         terms += f" at {line.price} {asset_text(row.money)}" if row.is_firm else f" for {asset_text(row.money)}"
         if _is_outdated(read, row):
             sentence = f"your quote to {terms} is from before the ex-date: withdraw it to free its money"

@@ -17,13 +17,12 @@ from p2pledger.market.features.drafts.views import draft_tasks
 from p2pledger.market.features.settlement.matching.match_index import similar_counterparts
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, distance
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Affirm, Instruct
-from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 
 
@@ -88,9 +87,6 @@ def _has_near_side(read: Reading, deal: Deal) -> bool:
 
 
 def _describe(read: Reading, trade: Instruct) -> str:
-    legs = ", ".join(
-        f"{amount_text(leg.amount, read.decimals(leg.asset))} {asset_text(leg.asset)} to {read.called(leg.taker)}"
-        for leg in trade.legs
-    )
+    legs = ", ".join(f"{units_text(read, leg.amount, leg.asset)} to {read.called(leg.taker)}" for leg in trade.legs)
     name = trade.reference or trade.id.hex()[:8]
     return f"trade {name} of {day_text(trade.trade_day)}, due {day_text(trade.settle_day)}: {legs}"

@@ -431,7 +431,9 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                 deadlines.append((row.expiry_ms, "it expires"))
             if deadlines and (quantity := row.exercisable(exercise_day(read.books, read.place, asset))):
                 deadline_ms, why = min(deadlines)
-                what = f"{_text(read, asset, quantity)} options of grant {row.terms.grant} on {asset_text(asset)}"
+                what = (
+                    f"{_text(read, asset, quantity)} options of grant {row.terms.grant} on {read.labels.asset(asset)}"
+                )
                 yield TaskLine("exercise_options", row.id, account, deadline_ms, f"exercise {what} before {why}")
         company = read.books.row(CompanyRow, CompanyRow.key(account))
         if company and (

@@ -23,7 +23,6 @@ from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.pages import ContractsPage
 from p2pledger.primitives.responses.views import ContractLine, Contracts, UnitsLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -137,7 +136,7 @@ def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[se
     if margin.blocked:
         return _blocked(row, margin.blocked)
     for call in margin.call:
-        amount = f"{amount_text(call.total, read.decimals(call.asset))} {asset_text(call.asset)}"
+        amount = f"{amount_text(call.total, read.decimals(call.asset))} {read.labels.asset(call.asset)}"
         until = f"or defaults on {day_text(margin.default_day)}"
         return {call.payer}, f"margin call: {read.called(call.payer)} has to cover {amount} more, {until}"
     return set(), f"margin is valued at {time_text(margin.next_ms)}"
@@ -159,7 +158,7 @@ def next_step(read: Reading, row: ContractRow) -> tuple[str, set[bytes], str]:
     if row.owed:
         owed = "; ".join(
             f"{read.called(each.payer)} has to pay {amount_text(each.total, read.decimals(each.asset))} "
-            f"{asset_text(each.asset)}"
+            f"{read.labels.asset(each.asset)}"
             for each in row.owed
         )
         if any(lapse_of(read.books, read.place, each.asset) for each in row.owed):

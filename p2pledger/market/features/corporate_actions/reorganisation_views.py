@@ -230,7 +230,7 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
     """Yield the elections that holders may make, and the outturns that an announcing account lacks."""
     for action, row in announced_reorganisations(read):
         terms, end_ms = row.terms, elections_end_ms(read.books, action)
-        title = f"{kind_of(terms).replace('_', ' ')} of {asset_text(terms.asset)}"
+        title = f"{kind_of(terms).replace('_', ' ')} of {read.labels.asset(terms.asset)}"
         for account in sorted(accounts) if terms.is_elective and read.place.time_ms < end_ms else ():
             if [option for option, _, _ in expected_outturns(read, terms, account)] == [0] and account != terms.by:
                 what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
@@ -248,7 +248,7 @@ def _funding_tasks(read: Reading, row: Reorganisation, end_ms: int) -> Iterator[
         if has < max(need, 1):
             lacks = _units(read, asset, need - has) if need else "cash for fractions in"
             what = f"{_change(read, terms).title} lapses unless {read.called(terms.by)} provides {lacks}"
-            yield TaskLine("fund_action", terms.id, terms.by, end_ms, f"{what} {asset_text(asset)}")
+            yield TaskLine("fund_action", terms.id, terms.by, end_ms, f"{what} {read.labels.asset(asset)}")
 
 
 def paid_in(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:

@@ -22,7 +22,6 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
-from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.dates import day_text
 
@@ -56,7 +55,7 @@ def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             what += f", on today's holdings; the record date is {day_text(terms.record_day)}"
         else:
             what = missing_text(read, row)
-        sentence = f"{terms.kind.name.lower()} of {asset_text(terms.asset)}: {what}"
+        sentence = f"{terms.kind.name.lower()} of {read.labels.asset(terms.asset)}: {what}"
         yield TaskLine("fund_action", identifier, terms.by, row.pay_ms, sentence)
 
 
@@ -73,10 +72,11 @@ def _missing_funds(read: Reading, row: ActionRow, accounts: set[bytes]) -> int:
 def _bond_tasks(read: Reading, asset: bytes, row: BondRow, accounts: set[bytes]) -> Iterator[TaskLine]:
     if row.untold == STALLED:
         if row.terms.by in accounts:
-            what = f"{asset_text(asset)} needs new terms: {STALLED}"
+            what = f"{read.labels.asset(asset)} needs new terms: {STALLED}"
             yield TaskLine("service_bond", asset, row.terms.by, row.next_ms, what)
     else:
-        what = f"interest of {asset_text(asset)}: {untold_text(read, row.terms.publishers, row.untold, row.next_ms)}"
+        untold = untold_text(read, row.terms.publishers, row.untold, row.next_ms)
+        what = f"interest of {read.labels.asset(asset)}: {untold}"
         for account in accounts & {row.terms.by, *row.terms.publishers}:
             operation = "publish_value" if account in row.terms.publishers else "wait"
             yield TaskLine(operation, asset, account, row.next_ms, what)

@@ -43,7 +43,7 @@ def _asset_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             continue
         if account := row.issuer if row.issuer in accounts else holders.find(asset):
             why = "; it ".join(text for flag, text in _RESTRICTIONS.items() if row.flags & flag)
-            yield TaskLine("restricted", asset, account, 0, f"{asset_text(asset)} {why}")
+            yield TaskLine("restricted", asset, account, 0, f"{read.labels.asset(asset)} {why}")
 
 
 def _accreditation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:

@@ -37,7 +37,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.holdings.due import Due, due_key
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import cursor_of, page_of
-from p2pledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.market.reading.shortfalls import shortfall_text
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.frozen_records import replace
@@ -312,10 +312,10 @@ def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for _, market in list(read.books.rows(MarketRow)):
         cycle = _forecast(read, market, accounts)
         reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.place.time_ms
-        for key, net in () if cycle.is_closing else _nets_of(read, cycle.books, cycle.id, accounts):
+        for key, _ in () if cycle.is_closing else _nets_of(read, cycle.books, cycle.id, accounts):
             asset, account = key[21:37], key[37:69]
             if (room := cycle.room(asset + account)) < 0:
-                lacks = lacks_text(short_line(read, account, asset, -net.net, room - net.net))
+                lacks = shortfall_text(read, account, asset, -room)
                 what = f"{lacks} for its net in cycle {market.cycle} of {market.name}"
                 yield TaskLine("cover", reference, account, closes_ms, what)
         prices = Prices.at(read.books, read.place, market)

@@ -22,7 +22,6 @@ from p2pledger.market.features.obligations.rows import (
 )
 from p2pledger.market.reading.access import PAGE, Reading, optional
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine, Obligations
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text, decimal_text
@@ -79,7 +78,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         for number, (key, identifier, row) in enumerate(islice(entries(read.books, accounts), _MAX_TASKS + 1)):
             sentence = (
                 f"{read.called(row.debtor)} owes {read.called(row.creditor)} "
-                f"{amount_text(row.amount, read.decimals(row.asset))} {asset_text(row.asset)} since "
+                f"{amount_text(row.amount, read.decimals(row.asset))} {read.labels.asset(row.asset)} since "
                 f"{day_text(row.since_ms // DAY_MS)} ({row.cause.name.lower().replace('_', ' ')})"
             )
             is_due = entries is owed_by

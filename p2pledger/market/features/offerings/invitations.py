@@ -21,6 +21,7 @@ from p2pledger.market.features.offerings.rows import (
     require_offering,
     subscription_of,
 )
+from p2pledger.market.features.parties.customers import ASK_BROKER, holdings_at_brokers
 from p2pledger.market.features.parties.reports import HolderSearch
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import is_wholly_frozen
@@ -53,6 +54,7 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     own = {each for each in accounts if customer_of(read.books, each) in (None, party)}
     is_investor, holders = has_role(read.books, party, Role.INVESTOR), HolderSearch(read, own)
     is_frozen = cache(partial(_is_money_frozen, read, party, own))
+    broker_with = cache(partial(_broker_with_money, read, party, own))
     lines = []
     for identifier in dict.fromkeys(key[17:49] for key in keys):
         row, campaign = require_offering(read.books, identifier), campaign_of(read.books, identifier)
@@ -64,13 +66,22 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         if not is_invited or subscription_of(read.books, identifier, party) or is_frozen(row.terms.money):
             continue
         if _is_eligible(read, row.terms, party, is_campaign=campaign is not None):
-            sentence = f"{offering_text(read, row.terms)}: you may subscribe"
-            lines.append(TaskLine("subscribe", identifier, party, row.due_ms, sentence))
+            what, step = "subscribe", "you may subscribe"
+            if broker := broker_with(row.terms.money):
+                what, step = ASK_BROKER, f"to subscribe, ask {read.called(broker)} to pay money into your own account"
+            lines.append(TaskLine(what, identifier, party, row.due_ms, f"{offering_text(read, row.terms)}: {step}"))
     lines.sort(key=lambda line: line.deadline_ms)
     is_cut = len(lines) > MAX_INVITATIONS or len(keys) == _MAX_SCANNED
     yield from lines[:MAX_INVITATIONS]
     if is_cut:
         yield TaskLine("wait", b"", party, 0, "`p2pledger company offering list` lists further offerings")
+
+
+def _broker_with_money(read: Reading, party: bytes, accounts: set[bytes], money: bytes) -> bytes:
+    """Return the broker that has a party's money, if she has none herself. Money at a broker cannot subscribe."""
+    if any(read.books.holding(money, each).free for each in accounts if not customer_of(read.books, each)):
+        return b""
+    return next((line.broker for line in holdings_at_brokers(read, party) if line.asset == money and line.free), b"")
 
 
 def _is_money_frozen(read: Reading, party: bytes, accounts: set[bytes], money: bytes) -> bool:

@@ -33,7 +33,7 @@ from p2pledger.primitives.text.amounts import amount_text
 
 
 def _amount(read: Reading, amount: int, asset: bytes) -> str:
-    return f"{amount_text(amount, read.decimals(asset))} {asset_text(asset)}"
+    return f"{amount_text(amount, read.decimals(asset))} {read.labels.asset(asset)}"
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -62,7 +62,9 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             if read.place.time_ms < terms.cut_off_ms and not (campaign and is_lead(read.books, campaign, account)):
                 what, deadline_ms = "withdraw_subscription", terms.cut_off_ms
                 sentence = f"you may still withdraw your subscription of {funds}"
-        subject = f"{'campaign' if campaign else 'offering'} {identifier.hex()[:8]} of {asset_text(terms.security)}"
+        subject = (
+            f"{'campaign' if campaign else 'offering'} {identifier.hex()[:8]} of {read.labels.asset(terms.security)}"
+        )
         yield TaskLine(what, identifier, account, deadline_ms, f"{subject}: {sentence}")
 
 

@@ -19,7 +19,6 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import is_wholly_frozen
 from p2pledger.market.reading.indexes import EVERYBODY
 from p2pledger.market.reading.terms import units_text
-from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.dates import DAY_MS, time_text
 
@@ -37,7 +36,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 def order_text(read: Reading, row: OrderRow) -> str:
     """Describe an order's power, scope, regulators and expiry."""
-    units = asset_text(row.asset) if row.asset else "all assets"
+    units = read.labels.asset(row.asset) if row.asset else "all assets"
     if row.quantity:
         units = units_text(read, row.quantity, row.asset)
     subject = read.called(row.party or row.account) if row.party or row.account else "all holders"

@@ -25,6 +25,7 @@ from p2pledger.market.feature import (
 )
 from p2pledger.market.features.parties import (
     claims,
+    customers,
     indexes,
     omnibus,
     permissions,
@@ -34,6 +35,7 @@ from p2pledger.market.features.parties import (
     views,
 )
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.causes import Explanation
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.business_causes import BusinessCause
@@ -60,7 +62,10 @@ PARTIES: Final = Feature(
         DueKind.MERGE_HOLDER: registration.merge_holder,
         DueKind.SEGREGATE_SHARES: sub_accounts.segregate_shares,
     },
-    views=(View("sub_accounts", views.sub_accounts, (Account("account"), Account("party")), Tells.OWN),),
+    views=(
+        View("sub_accounts", views.sub_accounts, (Account("account"), Account("party")), Tells.OWN),
+        View("customer_holdings", customers.customer_holdings, (Account("party"), CURSOR), Tells.OWN),
+    ),
     indexes=(indexes.SHARES,),
     invariants=(),
     encumbrancers=_NO_UNITS,

@@ -158,7 +158,7 @@ def agreement_line(read: Reading, row: AgreementRow) -> AgreementLine:
 
 
 def _amount(read: Reading, asset: bytes, amount: int) -> str:
-    return f"{amount_text(amount, read.decimals(asset))} {asset_text(asset)}"
+    return f"{amount_text(amount, read.decimals(asset))} {read.labels.asset(asset)}"
 
 
 def _terms_text(read: Reading, terms: AgreeRepoTerms) -> str:

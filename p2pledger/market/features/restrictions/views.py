@@ -162,7 +162,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for identifier in sales_concerning(read.books, accounts, _MAX_SALES):
         row = require_sale(read.books, identifier)
         if read.place.time_ms < row.due_ms:
-            shares = f"{amount_text(row.quantity, read.decimals(row.asset))} {asset_text(row.asset)}"
+            shares = f"{amount_text(row.quantity, read.decimals(row.asset))} {read.labels.asset(row.asset)}"
             terms = f"{shares} at {_price(read, row.price, row.money)} {asset_text(row.money)}"
             if row.is_drag:
                 terms = f"{read.called(row.buyer)} bids for all {terms}"

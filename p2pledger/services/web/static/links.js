@@ -26,14 +26,15 @@ export function keyHolder(key, names = []) {
   return named ? h("bdi", { title: key }, named.name) : short(key);
 }
 
-/** A party or an account, from the fields of a response: `account(line, "giver")`. A party's other accounts show their owner. */
+/** A party or an account, from the fields of a response: `account(line, "giver")`. A sub-account shows its broker and customer, and a party's other accounts their owner. */
 export function account(record, field = "account") {
-  const [id, name, owner] = [record[field], record[`${field}_name`], record[`${field}_owner`]];
+  const [id, name, owner, label] = ["", "_name", "_owner", "_label"].map((suffix) => record[field + suffix]);
   if (!id) return "–";
   if (id.startsWith(POOL)) {
     const pooled = [id.slice(32, 56), id.slice(56)].map(letters).join("@");
     return link(address("instrument", pooled), t("confidential.account", { asset: pooled }));
   }
+  if (label) return link(address("member", id), text(label));
   return link(address("member", /^\.*$/.test(name ?? "") ? id : name), name ? text(name) : owner ? [text(owner), " ", h("code", { title: id }, id.slice(0, 6))] : short(id));
 }
 
@@ -43,8 +44,11 @@ export const accounts = (record, field) =>
 
 export const asset = (name) => (name ? link(address("instrument", name), name) : "–");
 
-/** The asset of a line, with the instrument's name below it. */
-export const namedAsset = (line) => [asset(line.asset), line.asset_name && h("span", { class: "why" }, text(line.asset_name))];
+/** The asset in a field of a line. A security has its name first, and its code below. */
+export function namedAsset(line, field = "asset") {
+  const [code, name] = [line[field], line[`${field}_name`]];
+  return name && !/^[A-Z]{3}@/.test(code) ? [link(address("instrument", code), text(name)), " ", h("span", { class: "why" }, code)] : asset(code);
+}
 
 export const instruction = (id, reference) => link(address("instruction", id), reference ? text(reference) : short(id));
 

@@ -51,7 +51,7 @@ from tests.market.features.ballots.ballots import (
 from tests.market.features.corporate_actions import reorganising
 from tests.market.features.corporate_actions.servicing import market
 from tests.market.features.repo import repos
-from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account, founded
+from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, SHARE_LABEL, account, founded
 from tests.market.trading import calendar
 
 BOARD = {"candidates": ("Ann", "Bo", "Cy", "Di"), "seats": 3}
@@ -81,7 +81,7 @@ def test_a_resolution_from_its_call_to_its_retirement():
     world.refuse("not_permitted", WithdrawVote(terms.id), "issuer")
     [task] = tasks(world, "alice")
     assert (task.reference, task.deadline_ms) == (terms.id, terms.closes_ms)
-    assert task.sentence == 'cast your votes on "Merge?": 1,000 of US0378331005@CSDC'
+    assert task.sentence == f'cast your votes on "Merge?" at issuer: 1,000 of {SHARE_LABEL}'
     cast(world, terms, "alice", "against")
     cast(world, terms, "alice", "for")  # The last ballot stands.
     assert (tally(world, terms), tasks(world, "alice"), tasks(world, "bob")) == ((2_000, 1_000, {"for": 1_000}), [], [])
@@ -257,7 +257,10 @@ def test_a_proxy_votes_until_the_holder_does_or_revokes_it(world):
     world.do([AppointProxy(ALICE, terms.id, DAVE), AppointProxy(CAROL, terms.id, DAVE)], "alice", "carol")
     world.refuse("not_permitted", AppointProxy(DAVE, terms.id, BOB, ALICE), "dave")
     [task] = tasks(world, "dave")
-    assert (task.sentence, task.deadline_ms) == ('vote on "Merge?" as the proxy of 2 holders', terms.closes_ms)
+    assert (task.sentence, task.deadline_ms) == (
+        'vote on "Merge?" at issuer as the proxy of 2 holders',
+        terms.closes_ms,
+    )
     world.do([for_alice, replace(for_alice, holder=CAROL)], "dave")
     assert tasks(world, "dave") == tasks(world, "alice") == []
     cast(world, terms, "alice", "against")

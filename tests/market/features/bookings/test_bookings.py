@@ -23,7 +23,7 @@ from tests.market.features.corporate_actions.servicing import told
 from tests.market.features.drafts.drafts import posting
 from tests.market.features.repo.repos import ALICE, BOB, CAROL, TITLE
 from tests.market.features.repo.repos import world as world
-from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.market_world import BOND, BOND_LABEL, CASH, account, founded
 from tests.market.trading import TODAY, calendar, dvp, instruct, salt
 
 
@@ -168,7 +168,7 @@ def test_a_repo_may_spell_out_its_cash(world, first, second):
 def test_the_task_states_the_trade_and_the_signers_similar_booking(world):
     post = book(world, trade, "alice")
     sentence = task_about(world, post.id).sentence
-    assert f"trade alice of {day_text(TODAY)}, due {day_text(TODAY + 1)}: 10 {asset_text(BOND)} to bob" in sentence
+    assert f"trade alice of {day_text(TODAY)}, due {day_text(TODAY + 1)}: 10 {BOND_LABEL} to bob" in sentence
     assert "twice" not in sentence
     book(world, trade, "bob", size=11)
     assert "your booking bob, signing would settle it twice" in task_about(world, post.id).sentence

@@ -35,7 +35,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account, founded
+from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, SHARE_LABEL, account, founded
 from tests.market.small_market import key
 
 ISSUER, ALICE, BOB, CAROL = map(account, ("issuer", "alice", "bob", "carol"))
@@ -158,7 +158,7 @@ def test_an_oversubscribed_tender_is_prorated_and_needs_no_issuer(world):
 def test_holders_choose_among_options_and_silence_gets_the_default(world):
     terms = announce(world, CHOICE)
     assert tasks(world, "alice") == [
-        ("elect", "merger of US0378331005@CSDC: option 1: 2 CNY@ICBC for 1; option 2: 1 US5949181045@CSDC for 2; other units get option 1")  # noqa: E501
+        ("elect", f"merger of {SHARE_LABEL}: option 1: 2 CNY@ICBC for 1; option 2: 1 US5949181045@CSDC for 2; other units get option 1")  # noqa: E501
     ]  # fmt: skip
     elect(world, terms, "alice", 601, option=2)
     elect(world, terms, "carol", 1_000, option=2)

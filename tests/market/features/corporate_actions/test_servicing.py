@@ -45,6 +45,7 @@ from tests.market.features.corporate_actions.servicing import (
 from tests.market.market_world import (
     BOND,
     BOND_ACROSS,
+    BOND_LABEL,
     CASH,
     HOUR_MS,
     OTHER_CASH,
@@ -411,7 +412,7 @@ def test_holders_and_issuer_see_what_is_due_and_what_happens_next() -> None:
     [row] = told(world, Actions, "actions", BOND).lines
     assert (row.action, row.status, row.due, row.holders, row.next) == (action.id, "recorded", 30_000, 2, missing)
     [task] = told(world, Tasks, "tasks", ISSUER).lines
-    assert (task.what, task.sentence) == ("fund_action", f"interest of DE0005140008@CSDC: {missing}")
+    assert (task.what, task.sentence) == ("fund_action", f"interest of {BOND_LABEL}: {missing}")
     fund(world, action)
     run_to(world, world.now_ms + 1_000)
     assert told(world, Income, "income", alice).lines == told(world, Tasks, "tasks", ISSUER).lines == ()

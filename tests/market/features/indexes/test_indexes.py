@@ -75,7 +75,7 @@ def arguments_of(name, own):
         return 1, DAVE, bytes(16), b"", b"", b""
     if name == "key_uses":
         return DAVE, bytes(16), b"", b"", b""
-    known |= {"only": "", "instructions": (own,), "records": (own,)}
+    known |= {"only": "", "instructions": (own,), "records": (own,), "identifiers": (DAVE, BOND)}
     known |= {"own_reference": "mine", "common_reference": "", "first_day": 0, "last_day": 100_000}
     if name == "affirmation":
         known["side"] = b""

@@ -32,7 +32,7 @@ from tests.market.features.corporate_actions.servicing import (
     told,
 )
 from tests.market.features.settlement.market_claims import claims, dividend, sold
-from tests.market.market_world import BOND, CASH, SHARE, account, in_bulk
+from tests.market.market_world import BOND, BOND_LABEL, CASH, SHARE, account, in_bulk
 from tests.market.trading import TODAY, affirm, at, instruct, leg, settle
 
 
@@ -129,7 +129,7 @@ def test_who_has_spent_it_has_a_task_and_passes_it_on_when_he_has_it_again() -> 
     [task] = told(world, Tasks, "tasks", account("alice")).lines
     assert (task.what, task.deadline_ms) == ("cover", at(TODAY + 3))
     assert task.sentence == (
-        "alice lacks 14.99 CNY@ICBC for the interest of 100 DE0005140008@CSDC, which belongs to dave; "
+        f"alice lacks 14.99 CNY@ICBC for the interest of 100 {BOND_LABEL}, which belongs to dave; "
         "it is tried until 2026-03-23"
     )
     world.do(Transfer(account("bob"), account("alice"), CASH, 1_499), "bob")

@@ -34,6 +34,7 @@ from tests.market.features.settlement.fails import run
 from tests.market.market_world import (
     BOND,
     BOND_ACROSS,
+    BOND_LABEL,
     CASH,
     DAY_MS,
     OTHER_CASH,
@@ -266,7 +267,7 @@ def test_whoever_is_short_has_a_task_that_says_how_much_and_until_when(world: Wo
     [task] = waiting(world, "alice", "cover")
     assert (task.reference, task.deadline_ms) == (entry.id, due_ms)
     assert task.sentence == (
-        "alice lacks 400 DE0005140008@CSDC for instruction T-1; it is cancelled unless it settles by 2026-03-31"
+        f"alice lacks 400 {BOND_LABEL} for instruction T-1; it is cancelled unless it settles by 2026-03-31"
     )
     assert waiting(world, "bob", "cover") == []
     world.do(Transfer(BOB, ALICE, BOND, 400), "bob")
@@ -281,7 +282,7 @@ def test_what_an_earlier_trade_takes_is_not_there_for_a_later_one(world: World) 
         )
         world.do([entry, affirm(entry, "bob")], "alice", "bob")
     [task] = waiting(world, "alice", "cover")
-    assert task.sentence.startswith("alice lacks 400 DE0005140008@CSDC for instruction T-2;")
+    assert task.sentence.startswith(f"alice lacks 400 {BOND_LABEL} for instruction T-2;")
 
 
 def test_a_bank_that_is_short_of_reserves_is_told_how_much(world: World) -> None:

@@ -21,7 +21,6 @@ from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.parties import Role
-from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.credit import MAX_CHECKS, ChecksAnswer, CheckVerdict, LimitLine, Limits
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -89,7 +88,7 @@ def limit_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             for key, row in read.books.rows(LimitRow, limit_prefix(kind, account)):
                 if row.is_active and row.used > row.limit:
                     asset = key[33:49]
-                    excess = f"{amount_text(row.used - row.limit, read.decimals(asset))} {asset_text(asset)}"
+                    excess = f"{amount_text(row.used - row.limit, read.decimals(asset))} {read.labels.asset(asset)}"
                     what = f"open trades exceed the {kind.title} of {read.called(row.grantor)} by {excess}"
                     yield TaskLine("wait", asset, account, 0, f"{what}; new ones are refused until they settle")
 

@@ -174,4 +174,4 @@ def debt_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def _text(read: Reading, amount: int, asset: bytes) -> str:
-    return f"{amount_text(amount, read.decimals(asset))} {asset_text(asset)}"
+    return f"{amount_text(amount, read.decimals(asset))} {read.labels.asset(asset)}"

@@ -133,7 +133,7 @@ class Breaks:
             return day_text(getattr(terms, field))
         if field in ("reference", "calendar"):
             return getattr(terms, field) or "none"
-        books, name = self._read.books, self._read.called
+        books, name = self._read.books, self._read.owner_text
         legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in terms.legs]
         if self._read.place.has(Gate.LABELLED_CHARGES):
             legs = label_charges(books, legs, require_instruction(books, terms.id).place_of_trade)

@@ -188,7 +188,7 @@ class Standing:
     def sides(self) -> tuple[SideLine, ...]:
         """Return the reason code as each participant sees it."""
         accounts = [account for account, _ in participants_of(self._read.books, self._principal)]
-        return tuple(SideLine(account, self._read.called(account), self.code(account)) for account in accounts)
+        return tuple(SideLine(account, self._read.owner_text(account), self.code(account)) for account in accounts)
 
     @cached_property
     def legs(self) -> list[LegRow]:
@@ -249,7 +249,7 @@ class Standing:
         return tuple(account for account, row in listed if getattr(row, said))
 
     def _names(self, accounts: Sequence[bytes]) -> str:
-        return " and ".join(dict.fromkeys(map(self._read.called, accounts))) or "somebody"
+        return " and ".join(dict.fromkeys(map(self._read.owner_text, accounts))) or "somebody"
 
     def _unaffirmed(self) -> str:
         """Return a sentence that names the participants who have not affirmed; empty if all have."""
@@ -265,7 +265,7 @@ class Standing:
         leg = self.legs[number]
         trade = require_instruction(self._read.books, self._principal)
         short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._principal, trade))
-        who = self._read.called(leg.giver)
+        who = self._read.owner_text(leg.giver)
         liable = [line for line in short if (line.account, line.asset) == (leg.giver, leg.asset)]
         told = lacks_text(liable[0]) if liable else f"{who} lacked {asset_text(leg.asset)}"
         if not liable and self._read.scope.may_read(leg.giver, leg.asset):
@@ -299,7 +299,7 @@ class Standing:
             if field := next((each for each in MATCHING_FIELDS if not mine.agrees(theirs, each.name)), None):
                 values = self._values(field.name, self._identifier, row, found, other)
                 return _Reason(field.reported_reason, f"{_DIFFERENCES[field.name]}{values}")
-        return _Reason("CMIS", f"{self._read.called(row.counterparty)} has neither affirmed it nor instructed it")
+        return _Reason("CMIS", f"{self._read.owner_text(row.counterparty)} has neither affirmed it nor instructed it")
 
     def _values(self, field: str, mine: bytes, row: InstructionRow, theirs: bytes, other: InstructionRow) -> str:
         """Describe the two instructions' values in the field in which they differ, this one's first."""

@@ -49,13 +49,12 @@ from p2pledger.market.features.settlement.views.waits import Wait, wait_of
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import frozen_amount
-from p2pledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.market.reading.shortfalls import shortfall_text
 from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.labels import differences_text, labelled_differences
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 _ASK_FOR_BOOKING: Final = "affirm it with the own reference of your booking, or reject it"
@@ -131,9 +130,7 @@ def _instruction_tasks(
         if found.is_duplicate:
             yield TaskLine("cancel", identifier, row.by, expiry_ms, f"{about} may repeat {theirs}, which you affirmed")
         else:
-            values = "; ".join(
-                f"{x.field.replace('_day', ' date')} {x.ours} against {x.theirs}" for x in found.differences
-            )
+            values = differences_text(labelled_differences(found, read.labels.account, read.labels.asset))
             due_ms = agreement_deadline_ms(books, row, found.theirs.settle_day)
             yield TaskLine(
                 "correct_instruction", identifier, row.by, due_ms, f"{about} differs from {theirs}: {values}"
@@ -229,7 +226,7 @@ def _cover_tasks(
             sentence = f"{about} is not covered while {units_text(read, frozen, asset)} are frozen"
             yield TaskLine("restricted", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
             continue
-        lacks = lacks_text(short_line(read, giver, asset, needed, available))
+        lacks = shortfall_text(read, giver, asset, needed - available)
         last = f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
         sentence = "; ".join(filter(None, (f"{lacks} for {about}", priority_text(read, identifier), last)))
         yield TaskLine("cover", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
@@ -241,14 +238,14 @@ def _claim_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator
         account, terms = claim.debtor, action.terms
         if account not in accounts or action.status is not ActionStatus.PAID:
             continue
-        units = f"{amount_text(claim.units, read.decimals(terms.asset))} {asset_text(terms.asset)}"
+        units = units_text(read, claim.units, terms.asset)
         about = f"the {terms.kind.name.lower()} of {units}, which belongs to {read.called(claim.creditor)}"
         until = f"it is tried until {day_text(claims_end_ms(read.books, action) // DAY_MS)}"
         amount, free = amount_due(read.books, identifier, action, claim), read.books.holding(terms.money, account).free
         if amount is None:
             yield TaskLine("wait", item.reference, account, item.time_ms, f"{about}, has not come to you; {until}")
         elif free < amount:
-            lacks = lacks_text(short_line(read, account, terms.money, amount, free))
+            lacks = shortfall_text(read, account, terms.money, amount - free)
             yield TaskLine("cover", item.reference, account, item.time_ms, f"{lacks} for {about}; {until}")
         else:
             yield TaskLine("wait", item.reference, account, item.time_ms, f"{about}, is passed on by itself; {until}")

@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { Problem, get } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, short, text } from "../links.js";
+import { account, asset, link, namedAsset, short, text } from "../links.js";
 import { allPages, block, empty, pages, table } from "../parts.js";
 import { shares } from "../plots.js";
 import { answerForm, choiceField, numberField } from "../signing/answer.js";
@@ -20,7 +20,7 @@ const threshold = (written) => written.replace(/^(at least|more than) (.*)/, (_,
 const voteLink = (line) => link(address("vote", line.vote), text(line.question));
 
 const voteTerms = (line) => [
-  [t("cap.classes"), listed(line.classes.map((each) => asset(each.asset)))],
+  [t("cap.classes"), listed(line.classes.map((each) => namedAsset(each)))],
   [t("record_day"), line.record_day],
   [t("vote.quorum"), threshold(line.quorum)],
   [t("vote.majority"), [threshold(line.majority), " ", said("base", line.majority_of), line.by_class && h("span", { class: "why" }, t("vote.by_class"))]],
@@ -61,7 +61,7 @@ const voteTable = ({ rows, more }) =>
 
 export default async ({ id }) => termsPage(id, vote(await get("views/vote", { vote: id })));
 
-export const decisionSubject = (line) => [[t("vote.question"), voteLink(line.vote)], ...voteTerms(line.vote)];
+export const decisionSubject = (line) => [[t("vote.question"), voteLink(line.vote)], [t("issuer"), account(line.vote, "by")], ...voteTerms(line.vote)];
 
 /** Returns a form for each holding that the task's account votes, as its holder or its proxy. */
 export async function decisionForms({ task, vote: line }, party) {

@@ -3,7 +3,7 @@
 import { get, part } from "../api.js";
 import { address } from "../address.js";
 import { h } from "../dom.js";
-import { account, asset, block as blockLink, link, reference, short, text } from "../links.js";
+import { account, block as blockLink, link, namedAsset, reference, short, text } from "../links.js";
 import { block, empty, heading, mark, pages, record, section, table } from "../parts.js";
 import { outcome } from "../states.js";
 import { blockSteps } from "../steps.js";
@@ -92,7 +92,7 @@ const settledTable = ({ lines, isWhole }) =>
         { head: t("giver"), cell: (line) => account(line, "giver"), by: (line) => line.giver_name ?? "" },
         { head: t("taker"), cell: (line) => account(line, "taker"), by: (line) => line.taker_name ?? "" },
         { head: t("amount"), cell: (line) => amount(line.amount), by: (line) => line.amount, number: true },
-        { head: t("asset"), cell: (line) => asset(line.asset), by: (line) => line.asset },
+        { head: t("asset"), cell: (line) => namedAsset(line), by: (line) => line.asset },
       ],
     }),
     !isWhole && h("p", { class: "why" }, t("block.more")),

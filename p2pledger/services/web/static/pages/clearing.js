@@ -2,7 +2,7 @@
 
 import { address } from "../address.js";
 import { get } from "../api.js";
-import { account, accounts, asset, link, text } from "../links.js";
+import { account, accounts, link, namedAsset, text } from "../links.js";
 import { block, empty, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { number, said, t, time } from "../words.js";
 
@@ -11,7 +11,7 @@ export default async function ({ id, parameters }) {
 }
 
 const who = (head, field) => ({ head, cell: (line) => account(line, field), by: (line) => line[`${field}_name`] ?? "" });
-const what = () => ({ head: t("asset"), cell: (line) => asset(line.asset), by: (line) => line.asset });
+const what = () => ({ head: t("asset"), cell: (line) => namedAsset(line), by: (line) => line.asset });
 const numbers = (...fields) => fields.map((field) => ({ head: t(`clearing.${field}`), cell: (line) => number(line[field]), by: (line) => Number(line[field]), number: true }));
 const list = (caption, { rows, more }, columns) => (rows.length ? table({ caption, rows, more, columns }) : empty(t("clearing.none")));
 const given = (title, rows, columns) => block(title, list(title, { rows }, columns));

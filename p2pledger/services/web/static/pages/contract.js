@@ -3,7 +3,7 @@
 import { address, go, here } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, block as blockLink, link, reference, sentence, short, text } from "../links.js";
+import { account, block as blockLink, link, namedAsset, reference, sentence, short, text } from "../links.js";
 import { block, empty, heading, mark, pages, record, section, sortedBy, table } from "../parts.js";
 import { columns } from "../plots.js";
 import { amount, language, number, said, t, time } from "../words.js";
@@ -115,7 +115,7 @@ function payments(contract, flows) {
         { head: t("about"), cell: (flow) => spoken(flow.what), by: (flow) => flow.event },
         { head: t("who_pays"), cell: (flow) => between(contract, flow) },
         { head: t("amount"), cell: (flow) => amount(flow.amount.replace("-", "")), by: (flow) => flow.amount.replace("-", ""), number: true },
-        { head: t("asset"), cell: (flow) => asset(flow.asset), by: (flow) => flow.asset },
+        { head: t("asset"), cell: (flow) => namedAsset(flow), by: (flow) => flow.asset },
         { head: t("contract.left"), cell: (flow) => amount(flow.left), number: true },
       ],
     }),

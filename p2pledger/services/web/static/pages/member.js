@@ -5,7 +5,7 @@ import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { deciding } from "../extensions.js";
 import { account, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
-import { block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
+import { allPages, block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { amount, duration, minus, number, said, t, time } from "../words.js";
 import { negotiationTable } from "./board.js";
 import { tradingOrderTable } from "./books.js";
@@ -46,7 +46,7 @@ async function desk(who, signal) {
   const path = `parties/${part(who)}`;
   const party = await get(path);
   const trades = async (list) => withOwnReferences(await pages(list, { party: who }), party);
-  const load = () => Promise.all([get(`${path}/positions`), get(`${path}/tasks`), trades("exceptions"), trades("due"), waitingDrafts(who)]);
+  const load = () => Promise.all([get(`${path}/positions`), get(`${path}/tasks`), trades("exceptions"), trades("due"), waitingDrafts(who), allPages("views/customer_holdings", { party: who })]);
   const [today, markets, status] = await Promise.all([load(), get("markets"), get("status", { at: "" })]);
   const defaults = markets.lines.filter((line) => line.defaults.some((each) => party.accounts.includes(each)));
   const ahead = await Promise.all([
@@ -59,7 +59,7 @@ async function desk(who, signal) {
     section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true }),
     section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
   ]);
-  const name = party.name || who;
+  const name = party.account_label || party.name || who;
   return {
     title: t("desk.title", { party: name }),
     body: [
@@ -72,7 +72,8 @@ async function desk(who, signal) {
   };
 }
 
-function day([held, tasks, stuck, due, drafts]) {
+function day([held, tasks, stuck, due, drafts, atBrokers]) {
+  const shares = atBrokers.rows.filter((line) => line.is_share).map(shareAsPosition);
   const count = ({ rows, more }, kind) => h("span", { class: rows.length > 0 && kind }, number(rows.length), more && "+");
   const wide = (title, body) => block(title, body, { wide: true });
   return [
@@ -80,14 +81,14 @@ function day([held, tasks, stuck, due, drafts]) {
       [t("desk.tasks"), count({ rows: [...tasks.lines, ...drafts.lines] }, "warn")],
       [t("desk.fails"), count(stuck, "bad")],
       [t("desk.due"), count(due, null)],
-      ...held.lines.filter((line) => /^[A-Z]{3}@/.test(line.asset)).map((line) => [t("desk.cash", { asset: line.asset }), number(free(line))]).slice(0, 2),
+      ...held.lines.filter((line) => /^[A-Z]{3}@/.test(line.asset)).map((line) => [t("desk.cash", { asset: line.asset }), number(free(line)), text(line.account_label)]).slice(0, 2),
     ]),
     h("div", { class: "sections" },
       drafts.lines.length > 0 && wide(t("draft.yours"), draftTable(drafts)),
       tasks.lines.length > 0 && wide(t("desk.tasks"), taskTable(tasks)),
       wide(t("desk.fails"), instructionTable(t("desk.fails"), mark("good", t("desk.no_fails")))(stuck)),
       wide(t("desk.due"), instructionTable(t("desk.due"), t("desk.no_due"))(due)),
-      wide(t("desk.positions"), positions(held.lines))),
+      wide(t("desk.positions"), positions([...held.lines, ...shares]))),
   ];
 }
 
@@ -129,6 +130,10 @@ function taskLink(task, party) {
   return task.reference.includes("@") ? reference("instrument", task.reference, label) : referenced(OBJECTS[task.what], task, label);
 }
 
+/** A customer's share of an omnibus account, in the shape of a position. */
+const shareAsPosition = (line) =>
+  ({ ...line, total: line.free, buckets: [{ bucket: "free", amount: line.free }], held: Number(line.frozen) ? [{ bucket: "free", amount: line.frozen }] : [], orders: [] });
+
 function positions(lines) {
   if (!lines.length) return empty(t("desk.no_positions"));
   return table({
@@ -136,7 +141,7 @@ function positions(lines) {
     rows: lines,
     columns: [
       { head: t("asset"), cell: namedAsset, by: (line) => line.asset },
-      { head: t("account"), cell: (line) => account(line), by: (line) => line.account_name ?? line.account },
+      { head: t("account"), cell: (line) => [account(line), line.is_share && h("span", { class: "why" }, said("bucket", "share"))], by: (line) => line.account_name ?? line.account },
       { head: t("total"), cell: (line) => amount(line.total), by: (line) => line.total, number: true },
       { head: t("bucket.free"), cell: (line) => amount(free(line)), by: free, number: true },
       { head: t("set_aside"), cell: (line) => setAside(line) },

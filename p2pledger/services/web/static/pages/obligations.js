@@ -1,7 +1,7 @@
 // The open obligations of a party, on its desk and in its statement.
 
 import { h } from "../dom.js";
-import { account, asset, reference, referenced, short } from "../links.js";
+import { account, namedAsset, reference, referenced, short } from "../links.js";
 import { empty, table } from "../parts.js";
 import { amount, said, t, time } from "../words.js";
 
@@ -17,7 +17,7 @@ export const obligationTable = ({ rows, more = null }) =>
       { head: t("obligations.since"), cell: (line) => time(line.since_at, { seconds: false }), by: (line) => line.since_at },
       { head: t("obligations.debtor"), cell: (line) => account(line, "debtor") },
       { head: t("obligations.creditor"), cell: (line) => [account(line, "creditor"), line.is_for_customer && h("span", { class: "why" }, t("obligations.customer"))] },
-      { head: t("asset"), cell: (line) => asset(line.asset), by: (line) => line.asset },
+      { head: t("asset"), cell: (line) => namedAsset(line), by: (line) => line.asset },
       { head: t("amount"), cell: (line) => amount(line.amount), by: (line) => line.amount, number: true },
       { head: t("about"), cell: (line) => [line.reference_name ? [said("debt", line.cause), " ", referenced("market", line)] : reference(OBJECTS[line.cause], line.reference, said("debt", line.cause)), h("span", { class: "why" }, short(line.obligation))], by: (line) => line.cause },
     ],

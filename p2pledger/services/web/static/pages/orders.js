@@ -2,7 +2,7 @@
 
 import { address } from "../address.js";
 import { h } from "../dom.js";
-import { account, asset, link, short, text } from "../links.js";
+import { account, asset, link, namedAsset, short, text } from "../links.js";
 import { Problem } from "../api.js";
 import { block, empty, heading, pages, record, table, timeline } from "../parts.js";
 import { orderState } from "../states.js";
@@ -50,7 +50,7 @@ async function one(id) {
         block(t("order.what"), record([
           [t("party"), line.party && account(line, "party")],
           [t("account"), line.account && account(line)],
-          [t("asset"), line.asset && asset(line.asset)],
+          [t("asset"), line.asset && namedAsset(line)],
           [t("amount"), line.quantity === "0" ? (line.power === "release" ? null : t("all")) : number(line.quantity)],
           [t("lifts"), found.lifts && link(address("order", found.lifts), short(found.lifts))],
           [t("rule"), text(line.rule)],

@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, sentence, text } from "../links.js";
+import { account, link, namedAsset, sentence, text } from "../links.js";
 import { mark } from "../parts.js";
 import { stage } from "../states.js";
 import { amount, number, said, t } from "../words.js";
@@ -12,7 +12,7 @@ import { listed, minute, termsPage } from "./terms.js";
 export const reorganisationLink = (line) => link(address("reorganisation", line.action), said("action", line.kind));
 
 const reorganisationTerms = (line) => [
-  [t("asset"), asset(line.asset)],
+  [t("asset"), namedAsset(line)],
   [t("reorganisation.by"), account(line, "by")],
   ...line.options.map((each) => [
     line.is_elective ? t("reorganisation.option", { number: each.option }) : t("reorganisation.outturn"),

@@ -3,7 +3,7 @@
 import { address, go, here } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { asset, link, reference, short, text } from "../links.js";
+import { asset, link, namedAsset, reference, short, text } from "../links.js";
 import { dayChooser, empty, failure, heading, mark, pages, section, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
 
@@ -31,7 +31,7 @@ const tradeTable = ({ rows, more }) =>
     columns: [
       { head: t("time"), cell: (line) => [["book", "sale", "allotment"].includes(line.way) ? link(address("block", line.height), time(line.time)) : reference(line.way === "instruction" ? line.way : "transaction", line.id, time(line.time)), h("span", { class: "why" }, text(line.reference))] },
       { head: t("venue"), cell: (line) => (line.venue ? party(line.venue) : t("report.direct")) },
-      { head: t("asset"), cell: (line) => asset(line.security) },
+      { head: t("asset"), cell: (line) => namedAsset(line, "security") },
       { head: t("report.seller"), cell: (line) => party(line.seller) },
       { head: t("report.buyer"), cell: (line) => party(line.buyer) },
       figure("quantity"),
@@ -71,7 +71,7 @@ const exposureTable = ({ rows, more }) =>
     columns: [
       { head: t("report.debtor"), cell: (line) => party(line.debtor), by: (line) => line.debtor },
       { head: t("report.creditor"), cell: (line) => party(line.creditor), by: (line) => line.creditor },
-      { head: t("asset"), cell: (line) => asset(line.asset), by: (line) => line.asset },
+      { head: t("asset"), cell: (line) => namedAsset(line), by: (line) => line.asset },
       ...["gross", "net", "secured", "conditional"].map((field) => figure(field)),
     ],
   }) : empty(t("report.no_exposure"));
@@ -110,7 +110,7 @@ function valuedReport({ chosen, error, lines, next, inside, members, prices, gra
     part("report.inside", inside, sums),
     part("report.members", members, [word("party"), word("group"), word("flag")]),
     part("report.prices", prices, [
-      { head: t("asset"), cell: (line) => asset(line.asset) },
+      { head: t("asset"), cell: (line) => namedAsset(line) },
       { head: t("report.price"), cell: (line) => (line.price === null ? mark("bad", t(`report.${line.status}`)) : amount(line.price)), number: true },
       word("source"),
     ]),

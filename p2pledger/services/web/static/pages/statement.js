@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, block as blockLink, link, reference, text } from "../links.js";
+import { account, block as blockLink, link, reference, text } from "../links.js";
 import { dayChooser, empty, heading, mark, section, table } from "../parts.js";
 import { amount, said, t, time } from "../words.js";
 import { obligationTable } from "./obligations.js";
@@ -14,7 +14,7 @@ export default async function ({ id, parameters }) {
   return {
     title: `${t("statement")} ${party.name}`,
     body: [
-      heading(t("statement"), link(address("member", id), text(party.name || id))),
+      heading(t("statement"), link(address("member", id), text(party.account_label || party.name || id))),
       dayChooser(days),
       h("div", { class: "sections" }, await section("", () => get(`parties/${part(id)}/statement`, { ...days, at: "" }), statement)),
     ],
@@ -23,19 +23,21 @@ export default async function ({ id, parameters }) {
 
 const cause = (line) => (line.business_cause ? said("cause", line.business_cause) : line.what);
 
+const counterparty = (name, labels) => (/^[0-9a-f]{64}$/.test(name) ? account({ account: name, account_label: labels[name] }) : text(name));
+
 /** The columns that say which balance a line belongs to. */
-const place = (balances) => [
+const place = (balances, labels) => [
   balances.some((line) => line.account !== balances[0].account) && { head: t("account"), cell: (line) => account(line) },
-  { head: t("asset"), cell: (line) => [asset(line.asset), line.bucket !== "free" && h("span", { class: "why" }, said("bucket", line.bucket))] },
+  { head: t("asset"), cell: (line) => [link(address("instrument", line.asset), text(labels[line.asset] ?? line.asset)), line.bucket !== "free" && h("span", { class: "why" }, said("bucket", line.bucket))] },
 ].filter(Boolean);
 
-const statement = ({ adds_up, balances, lines, obligations }) => [
+const statement = ({ adds_up, balances, lines, obligations, labels }) => [
   h("h2", {}, t("statement.balances"), " ", adds_up ? mark("good", t("statement.adds_up")) : mark("bad", t("statement.differs"))),
   table({
     caption: t("statement.balances"),
     rows: balances,
     columns: [
-      ...place(balances),
+      ...place(balances, labels),
       ...["opening", "moved", "closing"].map((name) => ({ head: t(`statement.${name}`), cell: (line) => amount(line[name]), number: true })),
       ...(balances.some((line) => Number(line.frozen)) ? [{ head: t("frozen"), cell: (line) => amount(line.frozen), number: true }] : []),
     ],
@@ -46,10 +48,10 @@ const statement = ({ adds_up, balances, lines, obligations }) => [
     rows: lines,
     columns: [
       { head: t("time"), cell: (line) => blockLink(line.height, time(line.time)), by: (line) => line.height },
-      ...place(balances),
+      ...place(balances, labels),
       { head: t("about"), cell: (line) => [reference("transaction", line.transaction, cause(line)), h("span", { class: "why" }, text(line.cause_detail))] },
       { head: t("reference"), cell: (line) => text(line.business_cause ? line.own_reference : line.reference), by: (line) => line.own_reference },
-      { head: t("counterparty"), cell: (line) => text(line.business_counterparty || line.counterparty) },
+      { head: t("counterparty"), cell: (line) => counterparty(line.business_counterparty || line.counterparty, labels) },
       { head: t("amount"), cell: (line) => amount(line.amount), number: true },
       { head: t("balance"), cell: (line) => amount(line.balance), number: true },
     ],

@@ -65,9 +65,11 @@ async function readTrades(party, queue) {
   const rows = found.rows.map((trade) => {
     const { line, terms, theirs } = trade;
     const needsBooking = terms.own_reference && actorsOf(trade, "affirm_own").length > 0;
+    const isForBroker = ({ account: id, signer: broker }) => party.accounts.includes(id) && !party.accounts.includes(broker) && party.account !== id;
+    if (trade.actions.some(isForBroker)) return { ...trade, id: line.id, words: nameOf(terms), actions: [], broker: trade.actions.find(isForBroker) };
     const actions = trade.actions.filter(({ action }) => !(needsBooking && ["affirm", "affirm_separate"].includes(action)));
     const accepting = theirs && theirs.legs.length === theirs.leg_count ? actorsOf(trade, "correct") : [];
-    const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.asset_name, leg.giver_name ?? leg.giver_owner, leg.taker_name ?? leg.taker_owner])];
+    const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.asset_name, ...["giver", "taker"].map((side) => labelOf(leg, side))])];
     return { ...trade, id: line.id, words: words.join(" "), actions: [...actions, ...accepting.map((each) => ({ ...each, action: "accept" }))] };
   });
   return { rows: sortedBy(rows, (row) => `${row.line.settle_day} ${nameOf(row.terms)}`), assets, hasAllQueues: !all.more, isCut: Boolean(found.more) };
@@ -99,15 +101,28 @@ const requestColumns = () => [
   { head: t("until"), cell: (row) => time(row.expires_at, { seconds: false }) },
 ];
 
+const labelOf = (leg, side) => leg[`${side}_label`] ?? leg[`${side}_name`] ?? leg[`${side}_owner`];
+
+/** One side's value of a difference, with names in place of the accounts' digits and before the securities' codes. */
+function labelled({ terms, theirs }, difference, side) {
+  if (!["accounts", "securities"].includes(difference.field)) return difference[side];
+  const labels = new Map([...terms.legs, ...theirs.legs].flatMap((leg) => [
+    [leg.asset, leg.asset_name && `${leg.asset_name} (${leg.asset})`],
+    ...["giver", "taker"].map((end) => [leg[end].slice(0, 16), leg[`${end}_label`] ?? leg[`${end}_name`] ?? [leg[`${end}_owner`], leg[end].slice(0, 16)].join(" ").trim()]),
+  ]));
+  return difference[side].replace(/[\w@]+/g, (word) => labels.get(word) ?? word);
+}
+
 function tradeColumns(queue, party, assets) {
   const isOwn = (row, id) => party.accounts.includes(id) || row.actions.some((each) => each.account === id);
   const legLine = (row, leg) => h("div", { class: "leg" },
     h("small", {}, isOwn(row, leg.giver) ? t("work.deliver") : isOwn(row, leg.taker) ? t("work.receive") : [account(leg, "giver"), " → ", account(leg, "taker")]), " ", amount(leg.amount, leg.asset));
-  const values = (side) => ({ head: t(`work.${side}`), number: true, cell: (row) => row.differences.map((each) => h("div", { class: side }, text(visible(each[side])))) });
+  const customers = ({ terms }) => [...new Set(terms.legs.flatMap((leg) => [leg.giver_label, leg.taker_label]))].filter(Boolean).slice(0, 4).map((label) => h("span", { class: "why" }, text(label)));
+  const values = (side) => ({ head: t(`work.${side}`), number: true, cell: (row) => row.differences.map((each) => h("div", { class: side }, text(visible(labelled(row, each, side))))) });
   return [
-    { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.queues.includes("affirm") && !isOwn(row, row.line.by) && h("span", { class: "why" }, t("work.their_reference")), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held")))] },
+    { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.queues.includes("affirm") && !isOwn(row, row.line.by) && h("span", { class: "why" }, t("work.their_reference")), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held"))), row.broker && h("span", { class: "why" }, said("task", "ask_broker"), ": ", account(row.broker, "signer"))] },
     { head: t("counterparty"), cell: (row) => [account(row.line, isOwn(row, row.line.by) ? "counterparty" : "by"), row.theirs && h("span", { class: "why" }, text(nameOf(row.theirs)))] },
-    { head: t("field.legs"), cell: (row) => [row.terms.legs.slice(0, 4).map((leg) => h("div", {}, securityName(leg.asset, assets))), row.terms.legs.slice(0, 4).map((leg) => legLine(row, leg)), row.terms.legs.length > 4 && "…"] },
+    { head: t("field.legs"), cell: (row) => [row.terms.legs.slice(0, 4).map((leg) => h("div", {}, securityName(leg.asset, assets))), row.terms.legs.slice(0, 4).map((leg) => legLine(row, leg)), row.terms.legs.length > 4 && "…", customers(row)] },
     { head: t("trade.price"), number: true, cell: (row) => priceOf(splitLegs(termsOf(row.terms).legs, assets) ?? {}, assets) },
     { head: t("settle_day"), cell: (row) => text(row.line.settle_day) },
     ...(queue === "breaks"

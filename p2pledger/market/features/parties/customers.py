@@ -1,0 +1,50 @@
+"""A customer's view of her brokers: what they hold for her, and the tasks that only they can do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from p2pledger.engine.ledger import queries
+from p2pledger.market.conditions.parties import customer_of, holder_of, sub_accounts_of
+from p2pledger.market.features.parties.indexes import SHARES
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.market.reading.frozen import frozen_amount, frozen_share
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.customers import CustomerHolding, CustomerHoldings
+from p2pledger.primitives.responses.views import TaskLine
+
+ASK_BROKER: Final = "ask_broker"
+_OWN_TASKS: Final = frozenset({"wait", "restricted", "cast_ballot", "appeal_order"})
+"""The tasks of a sub-account that need no answer, or that its customer answers with her own key."""
+
+
+def customer_holdings(read: Reading, fields: Fields) -> CustomerHoldings:
+    """A customer's holdings in sub-accounts and omnibus accounts. A broker sees only those that it keeps."""
+    party, after = fields.binary("party", 32), cursor_of(fields)
+    lines = sorted(holdings_at_brokers(read, party), key=lambda line: line.account + line.asset)
+    return CustomerHoldings(*page_of(lines, lambda line: line.account + line.asset, after))
+
+
+def holdings_at_brokers(read: Reading, party: bytes) -> Iterator[CustomerHolding]:
+    books, may_know = read.books, read.scope.looks_through
+    for line in queries.holdings_of_all(read.version, sorted(sub_accounts_of(books, party))):
+        account, asset, units = line.account, line.asset, line.holding
+        if may_know(account, asset):
+            place, frozen = (account, holder_of(books, account), False, asset), frozen_amount(read, asset, account)
+            yield CustomerHolding(*place, read.decimals(asset), units.free, units.locked, frozen)
+    for key, share in read.indexed(SHARES, {party}):
+        if may_know(account := key[:32], asset := key[32:48], party):
+            place = account, holder_of(books, account), True, asset
+            frozen = frozen_share(read, account, asset, party, share.amount)
+            yield CustomerHolding(*place, read.decimals(asset), share.amount, 0, frozen)
+
+
+def task_for_customer(read: Reading, party: bytes, line: TaskLine) -> TaskLine:
+    """Return a task as a party reads it. If it needs her broker's signature, it tells her to ask the broker."""
+    if line.what in _OWN_TASKS or line.account == party or customer_of(read.books, line.account) != party:
+        return line
+    broker = read.called(holder_of(read.books, line.account))
+    return replace(line, what=ASK_BROKER, sentence=f"{line.sentence}. Only your broker can act: ask {broker}")

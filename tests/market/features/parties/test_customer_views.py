@@ -1,0 +1,115 @@
+"""Who reads a sub-account as BROKER/CUSTOMER, and what a customer sees of her brokers."""
+
+import pytest
+
+from p2pledger.market.reading import budget
+from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.instructions import SetHold
+from p2pledger.primitives.market.parties import Allocate, RegisterParty, RoleNumber
+from p2pledger.primitives.responses.customers import CustomerHoldings
+from p2pledger.primitives.responses.labels import Labels
+from p2pledger.primitives.responses.open_trades import OpenTrades
+from p2pledger.primitives.responses.views import InstructionReasons, Tasks
+from tests.market.closing import close
+from tests.market.features.offerings.raising import offering, opened
+from tests.market.features.parties.customers import BOB, BROKER, CAROL, DAVE, open_sub, sale, with_customer
+from tests.market.features.settlement.sides import side
+from tests.market.market_world import BOND, BOND_LABEL, CASH, SHARE, account
+from tests.market.reading.queries import seen
+from tests.market.trading import TODAY
+
+
+def labels(world, reader, *identifiers):
+    return {line.id: line.label for line in seen(world, Labels, "labels", identifiers, reader=reader).lines}
+
+
+def tasks(world, party, reader):
+    return [(line.what, line.sentence) for line in seen(world, Tasks, "tasks", party, reader=reader).lines]
+
+
+def at_brokers(world, reader, after=b""):
+    return seen(world, CustomerHoldings, "customer_holdings", CAROL, after, reader=reader)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_only_entitled_readers_learn_the_customer(is_closed):
+    world = with_customer()
+    sub = open_sub(world)
+    if is_closed:
+        close(world)
+    for reader in ("broker", "carol", "csdc"):
+        assert labels(world, reader, sub, BROKER, BOND, CASH) == {sub: "broker/carol", BOND: BOND_LABEL}
+    assert labels(world, "bob", sub) == ({} if is_closed else {sub: f"broker {sub.hex()[:16]}"})
+    assert labels(world, "bob", bytes(32), bytes(16), bytes(20)) == {}
+
+
+def test_a_customer_sees_her_shares_and_sub_accounts_and_a_stranger_neither(monkeypatch):
+    world = with_customer()
+    world.do([Issue(SHARE, BROKER, 9), Allocate(BROKER, b"", CAROL, SHARE, 9)], "issuer", "broker", "csdc")
+    shares = {(line.account, line.is_share, line.asset, line.free) for line in at_brokers(world, "carol").lines}
+    assert shares == {(BROKER, True, BOND, 400), (BROKER, True, SHARE, 9)}
+    assert at_brokers(world, "bob").lines == ()
+    sub = open_sub(world)
+    whole = at_brokers(world, "broker").lines
+    assert {(x.account, x.broker, x.is_share, x.free) for x in whole} == {(sub, BROKER, False, n) for n in (400, 9)}
+    assert at_brokers(world, "bob").lines == ()
+    monkeypatch.setattr(budget, "_PAGE_BYTES", 1)
+    first = at_brokers(world, "carol")
+    assert (first.lines, at_brokers(world, "carol", first.next).lines) == (whole[:1], whole[1:])
+
+
+def test_a_brokers_task_names_the_customer_and_hers_tells_her_to_ask():
+    world = with_customer()
+    trade = sale(sub := open_sub(world), 500, 100, settle_day=TODAY + 2)
+    world.do(trade, "broker", "bob")
+    lacks = f"broker/carol lacks 100 {BOND_LABEL}"
+    [(what, sentence)] = tasks(world, BROKER, "broker")
+    assert what == "cover"
+    assert sentence.startswith(lacks)
+    assert tasks(world, CAROL, "carol") == [("ask_broker", f"{sentence}. Only your broker can act: ask broker")]
+    assert tasks(world, sub, "broker") == [(what, sentence)]
+    world.do(SetHold(trade[0].id, sub, True), "broker")
+    assert {what for what, _ in tasks(world, CAROL, "carol")} == {"ask_broker"}
+
+
+def test_the_status_that_gateways_pass_on_never_names_a_customer():
+    world = with_customer()
+    world.do(trade := sale(open_sub(world), 500, 100, settle_day=TODAY + 1), "broker", "bob")
+    world.pass_days(2)
+    found = seen(world, InstructionReasons, "instruction_reasons", trade[0].id, reader="broker")
+    assert found.why.startswith("broker lacks 100")
+    assert {line.name for line in (*found.sides, *found.short)} == {"broker", "bob"}
+
+
+def test_a_break_in_the_accounts_names_them_for_their_broker_alone():
+    world = with_customer()
+    carols, daves = open_sub(world), open_sub(world, DAVE)
+    world.do(side(BROKER, BOB, "S", seller=carols), "broker")
+    world.do(side(BOB, BROKER, "P", seller=daves), "bob")
+    [(_, ours)], [(_, theirs)] = tasks(world, BROKER, "broker"), tasks(world, BOB, "bob")
+    assert "broker/carol to bob" in ours
+    assert "broker/dave to bob" in ours
+    assert f"broker {carols.hex()[:16]} to bob" in theirs
+    assert "carol" not in theirs
+    assert "dave" not in theirs
+    [trade] = seen(world, OpenTrades, "open_trades", BROKER, "breaks", b"", 9, reader="broker").lines
+    assert "broker/carol" in trade.why
+    assert carols.hex()[:16] in trade.differences[0].ours
+
+
+def test_a_party_cannot_pass_for_a_sub_account():
+    world = with_customer()
+    for name, label in ("broker/carol", {DAVE: '"broker/carol"'}), ("Dave A/S", {}):
+        world.do(RegisterParty(account("csdc"), DAVE, name, "", "DK", (RoleNumber.INVESTOR,)), "csdc", "dave")
+        assert labels(world, "bob", DAVE) == label
+
+
+def test_a_customer_whose_money_is_at_her_broker_is_not_invited_to_subscribe():
+    world = with_customer()
+    opened(world, offering(world))
+    world.do(Transfer(CAROL, open_sub(world), CASH, world.free("carol", CASH)), "carol")
+    [(what, sentence)] = tasks(world, CAROL, "carol")
+    assert what == "ask_broker"
+    assert sentence.endswith("to subscribe, ask broker to pay money into your own account")
+    world.do(Transfer(BOB, CAROL, CASH, 1), "bob")
+    assert [what for what, _ in tasks(world, CAROL, "carol")] == ["subscribe"]
