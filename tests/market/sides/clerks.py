@@ -13,7 +13,11 @@ def clerk_steps(firm, bookings, seen):
         if kind == "answer":
             yield from _answer(firm, books, sides, subject, seen.sides[subject].terms)
         elif kind == "correct":
-            if sides[subject].status is not Status.CONFLICTING or sides[subject].terms != books[subject].in_full.terms:
+            side = sides[subject]
+            awaits_report = side.status is Status.WAITING and side.terms.place == VENUE
+            # Sending the same terms again cannot help such a side, as when another booking has taken its trade.
+            is_stuck = awaits_report or side.status is Status.CONFLICTING
+            if not is_stuck or side.terms != books[subject].in_full.terms:
                 yield step("correct", books[subject].in_full)
         elif kind == "decide":
             (name,) = (name for name, booking in books.items() if booking.venue_reference == subject)

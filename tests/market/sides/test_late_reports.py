@@ -81,3 +81,8 @@ async def test_a_side_takes_a_trade_of_its_own_account_and_then_the_nearest(sell
     sale, _ = book(FILL._replace(seller=seller), ("common_reference",), ())
     seen, _ = await play(*(step("report", each) for each in (FILL, *fills)), step("enter", sale))
     assert seen.sides["A-1"].trade == expected
+
+
+async def test_a_report_in_the_main_account_does_not_confirm_a_pair_in_a_sub_account():
+    seen, _ = await play(*entries(PAIR), step("report", FILL._replace(seller="a")))
+    assert seen.reports["T-1"].status is Status.IN_DOUBT

@@ -80,7 +80,7 @@ def has_same_principal(
     """Return whether a venue's report or an allocation has the settlement date and principal legs of a firms' trade."""
     left = principal_legs(label_charges(books, agreed, report.row.place_of_trade))
     stated = principal_legs(label_charges(books, report.legs, report.row.place_of_trade))
-    are_equal = all(_take_equal(books, key, leg, left, trade.row.tolerance) for leg in stated)
+    are_equal = all(_take_equal(books, key, leg, left, trade.row.tolerance, is_exact=True) for leg in stated)
     return are_equal and not left and report.row.settle_day == trade.row.settle_day
 
 
@@ -107,11 +107,17 @@ def lacking_charges(books: Books, report: TradeRecord, present: Sequence[LegRow]
     return lacking
 
 
-def _take_equal(books: Books, key: TradeKey, stated: LegRow, legs: list[LegRow], tolerance: int) -> LegRow | None:
-    """Remove and return the first leg that a stated one means. A firm's main account stands for any of its accounts."""
+def _take_equal(
+    books: Books, key: TradeKey, stated: LegRow, legs: list[LegRow], tolerance: int, *, is_exact: bool = False
+) -> LegRow | None:
+    """Remove and return the first leg that a stated one means.
+
+    In a side, a firm's main account stands for any of its accounts. A report names its accounts exactly.
+    """
 
     def means(named: bytes, account: bytes) -> bool:
-        return named == account or (named in key.firms and key.bit_of(books, named) == key.bit_of(books, account))
+        is_firm = not is_exact and named in key.firms
+        return named == account or (is_firm and key.bit_of(books, named) == key.bit_of(books, account))
 
     if require_asset(books, stated.asset).kind is not AssetKind.MONEY:
         tolerance = 0
