@@ -22,3 +22,6 @@ class LegacyPairing(Pairing):
 
     async def _ask_about_venue_trades(self, sender: Sender, retired_day: int) -> None:
         """Ask nothing: these trades are compared with the other firms' bookings."""
+
+    async def _ask_about_pairs(self) -> None:
+        """Ask nothing: a row counts as paired with the trade whose terms it has."""

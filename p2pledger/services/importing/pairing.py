@@ -8,8 +8,10 @@ A row that would book both sides enters as the firm's own side instead, if the l
     the other firm's waiting side of equal terms        the ledger matches them
     a venue's trade that the side would meet            the ledger links them, or holds the side in doubt
 
-The ledger's own rule answers the last line (``answers.py``), except under older rules (``legacy_pairing.py``). It
-cannot answer the others, since it compares sides only, and a row or a draft of both sides is none.
+The importer decides only whether a row may book the other firm's side too. For that it is stricter than the ledger: a
+waiting side with another calendar or client would not match, but booking both sides beside it could settle twice.
+Whether a side is new, a repeat, a counterpart or a conflict, and the whole last line, is the ledger's answer
+(``answers.py``, or the side's outcome). Only under older rules does the importer guess that (``legacy_pairing.py``).
 
 Own sides meet bookings and venues' trades in the same way. Cash may differ by the row's tolerance, and each trade
 serves one row. If the other firm books in the meantime, the ledger refuses the row (``bookings/rules.py``), which is
@@ -118,6 +120,8 @@ class Pairing:
         """The rows whose common reference names an instruction."""
         self._naming: defaultdict[bytes, list[Trade]] = defaultdict(list)
         """The sides of those rows that name a venue's trade, by firm."""
+        self._answered: set[int] = set()
+        """The rows that the ledger has said it will link."""
         self._repeating: list[Row] = []
         self._shared: list[Job] = []
 
@@ -178,6 +182,7 @@ class Pairing:
                     if trade.common_reference:
                         named[self._lists.key_mark(trade)] = firm
         self._find_repeating_corrections(unpaired)
+        await self._ask_about_pairs()
 
     async def _ask_about_venue_trades(self, sender: Sender, retired_day: int) -> None:
         """Ask the ledger which rows would meet a venue's trade or an allocation, and plan those as sides."""
@@ -190,6 +195,18 @@ class Pairing:
             answers = await fetch_answers(self._market.client, (*map(self._proposed_side, naming), *sides))
             for (row, trade), side in zip(rows, sides, strict=True):
                 self._follow_answer(row, trade, answers.get(side.id))
+
+    async def _ask_about_pairs(self) -> None:
+        """Do not report a row as paired if the ledger would leave its side waiting, as for another client."""
+        by_firm = defaultdict[bytes, dict[int, Instruct]](dict)
+        for number in self.paired.keys() - self._answered:
+            if (link := self._links.get(number)) and not link.first:  # Its other operations would change the answer.
+                by_firm[self._market.firm(link.side.own)][number] = link.side.side_to_send(self._market)
+        for sides in by_firm.values():
+            answers = await fetch_answers(self._market.client, map(sides.__getitem__, sorted(sides)))
+            for number, side in sides.items():
+                if side.id in answers and answers[side.id].answer == "new":
+                    del self.paired[number]
 
     def _rows_to_ask_about(self, sender: Sender, retired_day: int) -> dict[bytes, list[tuple[Row, Trade]]]:
         """Return each firm's rows for which a venue has a trade of that day and security, or may have had one."""
@@ -235,6 +252,7 @@ class Pairing:
             return
         line = self._stated[self._market.firm(trade.own)].trades.pop(answer.other, None)
         if answer.reason == "linked":
+            self._answered.add(row.id)
             self._link(_Link(row, side), answer.other, line.own_reference or line.reference if line else "")
         else:
             self.paired.pop(row.id, None)

@@ -144,6 +144,18 @@ def test_a_row_meets_a_side_with_the_same_reference(firms):
     assert_settled_once(firms, {SELLER: ["T,7,70"], BUYER: ["T,7,70"]}, 7)
 
 
+@pytest.mark.slow
+def test_a_row_for_another_client_is_not_reported_as_paired(firms):
+    named = firms.open_sub_account(BUYER, "ICBC")
+    firms.cluster.ledger().market.open_sub_account(account=BUYER, customer="CSDC").check()
+    firms.load(SELLER, "S-1,1,0", "S-2,4,0", other=named).check()
+    assert len(firms.load(BUYER, "B-1,1,0", own_side=False, account=named).check().paired) == 1
+    report = firms.load(BUYER, "B-2,4,0", own_side=False, account=f"{BUYER}/CSDC")
+    assert (entered(report), report.paired, report.drafts) == (1, (), {})
+    firms.delivered()
+    assert firms.bonds_of(named) == 101
+
+
 naming_the_venue = pytest.mark.parametrize(
     ("firms", "place"), [({"rules": 8}, ""), ({}, "VENUE-A")], indirect=["firms"]
 )
