@@ -34,6 +34,8 @@ from p2pledger.services.importing.vocabulary import AMEND, PLACE_OF_TRADE
 class OwnSideSearch(Search):
     has_sides = False
     """Whether a row has turned out to be a side."""
+    has_both_sides = False
+    """Whether a row of an own-side import has turned out to book both sides."""
 
     def _keys(self, found: InstructionRow) -> list[bytes]:
         if not self._options.is_own_side:
@@ -94,6 +96,7 @@ class OwnSideSearch(Search):
             await self._compare(row, trade, *min(own, key=lambda x: (x[1].line.id != trade.id, x[1].digest != digest)))
             return True
         if agreed:
+            self.has_both_sides = True
             self._staging.set_data(row, tuple(both))
             if await super()._decide(row, both, agreed):
                 return True

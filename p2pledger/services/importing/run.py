@@ -106,6 +106,7 @@ async def import_market(
             try:
                 async with remote.connect(node=node) as client:
                     client.max_cached_outcomes = 4 * PAGE  # No outcome is asked for after its page.
+                    client.submit_batch_size = PAGE  # Each small message would get a block of its own.
                     market = await _load_market(remote, client, staging)
                     if separate and not market.has_bookings:
                         raise InvalidInput("--separate needs rules version 8", hint="Leave it out", code="usage")

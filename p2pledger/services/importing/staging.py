@@ -236,14 +236,20 @@ class Staging:
     def statuses(self) -> dict[str, int]:
         return Counter(status for (status,) in self._sql.execute("SELECT status FROM results"))
 
-    def with_status(self, *statuses: str) -> Iterator[list[tuple[Row, str, Changes | None]]]:
-        """Yield pages of the trades with these statuses in file order, each as its row, status and holding changes."""
-        marks, after = ", ".join("?" * len(statuses)), 0
+    def with_status(
+        self, *statuses: str, last_day: int = 2**62, if_changed: Sequence[str] = ()
+    ) -> Iterator[list[tuple[Row, str, Changes | None]]]:
+        """Yield pages of the trades with these statuses in file order, each as its row, status and holding changes.
+
+        Trades with a status in ``if_changed`` are added if they have changes. Rows after ``last_day`` are left out.
+        """
+        marks, further, after = ", ".join("?" * len(statuses)), ", ".join("?" * len(if_changed)), 0
         query = (
             f"SELECT {_ROW}, status, changes FROM results JOIN rows USING (id) "
-            f"WHERE status IN ({marks}) AND id > ? ORDER BY id LIMIT {PAGE}"
+            f"WHERE (status IN ({marks}) OR (status IN ({further}) AND changes != 0)) "
+            f"AND day <= ? AND id > ? ORDER BY id LIMIT {PAGE}"
         )
-        while found := self._sql.execute(query, (*statuses, after)).fetchall():
+        while found := self._sql.execute(query, (*statuses, *if_changed, last_day, after)).fetchall():
             yield [(_row(each), each[-2], marshal.loads(each[-1]) if each[-1] else None) for each in found]
             after = found[-1][0]
 

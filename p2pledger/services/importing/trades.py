@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -111,7 +111,8 @@ class Trades:
         if by:
             if not (own := self._own_account(trade, await self._market.account("party", party))):
                 raise BadCell("party", "it is neither the seller nor the buyer")
-            trade = self._with_owner(row, trade._replace(salt=both_salt), own).own_side(self._market, by)
+            calendar = trade.calendar or self._market.register_calendar(trade.asset).name
+            trade = self._with_owner(row, trade, own, by=by, calendar=calendar, as_both=(both_salt, trade.calendar))
         elif party or not self._market.listed.issuperset((trade.seller, trade.buyer)):
             self.has_blotter = True
             if own := self._blotter_account(trade, party):
@@ -160,7 +161,8 @@ class Trades:
             return self._own_account(trade, self._market.known_account(party))
         return local[0] if len(local) == 1 else b""
 
-    def _with_owner(self, row: Row, trade: Trade, own: bytes) -> Trade:
+    def _with_owner(self, row: Row, trade: Trade, own: bytes, **of_side: Any) -> Trade:
+        """Return a trade with its owner's terms. ``of_side`` has the further fields of ``Trade.own_side``."""
         self.pairing.days[self._market.firm(own)].add(trade.trade_day)
         tolerance = None
         if self._format.cash_tolerance and trade.amount:
@@ -169,7 +171,8 @@ class Trades:
         self.pairing.has_common_references |= bool(common) and not self._format.own_side
         if common or self._market.signer(own) != self._market.firm(own):
             self.pairing.needs_all_trades = True
-        return trade._replace(own=own, common_reference=common, is_daily=self._options.is_daily, tolerance=tolerance)
+        is_daily = self._options.is_daily
+        return trade._replace(own=own, common_reference=common, is_daily=is_daily, tolerance=tolerance, **of_side)
 
     def adopt_drafts(self, sender: Sender) -> bool:
         """Turn each own side that an open draft would book too into a row of both sides.
@@ -181,6 +184,7 @@ class Trades:
             both = Trade(*row.data).both_sides()
             if not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
                 self._staging.set_data(row, tuple(both))
+                self.search.has_both_sides = True
                 has_own |= sender.has_draft(both.salt) and not both.is_cancellation
         return has_own
 
@@ -363,6 +367,8 @@ class Trades:
         """
         market, staging, left = self._market, self._staging, Counter(free)
         self.corrections.check_funds(left)
+        if self._has_only_sides:  # No import settles a side.
+            return
         for page in self._pending():
             for row in page:
                 left.update({place: max(0, units) for place, units in Trade._make(row.data).changes()})
@@ -411,7 +417,7 @@ class Trades:
         """Send the corrections and the new trades. Rows that the other firm books meanwhile are compared again."""
         staging, pairing = self._staging, self.pairing
         pairing.refuse_repeating_corrections()
-        await pairing.list_trades(sender)
+        await self._list_trades(sender)
         await self.corrections.enter(sender)
         for rounds_left in reversed(range(_MAX_ROUNDS)):
             await pairing.enter(sender)
@@ -424,9 +430,13 @@ class Trades:
                 staging.mark(row, State.NEW)
             await self.search.again(row._replace(state=State.NEW) for row in deferred)
             await pairing.plan(sender, self.search.retired_day)
-            await pairing.list_trades(sender)
+            await self._list_trades(sender)
         for row in () if sender.is_dry_run else deferred:
             pairing.refuse(row, Trade(*row.data), "the counterparty has booked these terms. Run the import again")
+
+    async def _list_trades(self, sender: Sender) -> None:
+        if not self._has_only_sides:  # The ledger compares sides itself.
+            await self.pairing.list_trades(sender)
 
     async def _enter_new(self, sender: Sender) -> None:
         """Send the trades by settlement date. Those that lack units are sent again, as long as others settle."""
@@ -508,8 +518,8 @@ class Trades:
         """Read the status of the pending trades that the ledger may have settled meanwhile."""
 
         def rows() -> Iterator[Row]:
-            pages = self._staging.with_status(PENDING)
-            return (row for page in pages for row, _, _ in page if row.day <= self._today + 1)
+            pages = self._staging.with_status(PENDING, last_day=self._today + 1)
+            return (row for page in pages for row, _, _ in page)
 
         await self.search.again(rows(), sum(1 for _ in rows()))
 
@@ -518,6 +528,10 @@ class Trades:
         """Whether some rows are only their firm's side."""
         return self._format.own_side or self.search.has_sides or self.pairing.has_sides
 
+    @property
+    def _has_only_sides(self) -> bool:
+        return self._format.own_side and not self.search.has_both_sides
+
     def _counted_account(self, trade: Trade) -> bytes:
         """Return the only account whose holdings a row accounts for; empty if the other has no rows of its own."""
         return trade.own if trade.by or self._market.firm(trade.other) in self.pairing.days else b""
@@ -525,7 +539,7 @@ class Trades:
     async def moved(self) -> Counter[Position]:
         """Return the net change of each holding by the trades, and parts of trades, that have settled."""
         moved = Counter[Position]()
-        for page in self._staging.with_status(SETTLED, RETIRED, PENDING, CANCELLING, CANCELLED):
+        for page in self._staging.with_status(SETTLED, RETIRED, if_changed=(PENDING, CANCELLING, CANCELLED)):
             for row, status, changes in page:
                 if changes is None and status in (SETTLED, RETIRED):
                     changes = Trade._make(row.data).changes()
