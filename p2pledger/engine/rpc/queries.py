@@ -27,6 +27,7 @@ from p2pledger.primitives.responses.queries import (
     NodeStatus,
     PartyAnswer,
     ProofsAnswer,
+    RehearsalAnswer,
     Reply,
     RowAnswer,
     RowsAnswer,
@@ -137,6 +138,20 @@ class NodeQueries(Failover):
         self.check_loop()
         async with self._view_lock:
             return await self._query_and_decode(SimulationAnswer, "simulate", transaction)
+
+    @checks_arguments
+    async def rehearse(self, transactions: Sequence[bytes], time_ms: int) -> RehearsalAnswer:
+        """Return the results that up to 2,048 signed transactions would have in this order, at a block time.
+
+        Nothing is changed, and no scheduled task runs. Each transaction must have a ``valid_until`` of 0, so that no
+        node can submit it.
+        """
+        self.check_loop()
+        async with self._view_lock:
+            answer = await self._query_and_decode(RehearsalAnswer, "rehearse", tuple(transactions), time_ms)
+        if len(answer.lines) != len(transactions):
+            raise self._protocol_error(f"{len(transactions)} transactions got {len(answer.lines)} results")
+        return answer
 
     @checks_arguments
     async def row(self, table: int, key: bytes) -> RowAnswer:

@@ -40,7 +40,7 @@ execution drops the branch and leaves the parent unchanged. No block with a vali
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
@@ -113,7 +113,7 @@ from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
-__all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
+__all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "rehearse", "reward_at", "simulate"]
 
 
 _MAX_FORGOTTEN: Final = 65_536
@@ -348,6 +348,36 @@ def simulate(
             if not is_due or not run_due(branch, place).defers_transactions or only_claims(branch, signed):
                 receipt, _, _, rule = _execute_one(branch, signed, own, budget, faults)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
+
+
+def rehearse(
+    version: core.Version,
+    transactions: Iterable[SignedTransaction],
+    *,
+    height: int,
+    time_ms: int,
+    spec: Chainspec,
+    rules_version: int,
+) -> list[tuple[Receipt, str]]:
+    """Return the receipts and refusing rules that transactions would get in this order, whenever they expire.
+
+    Each has a block's budgets to itself, since a sender waits for room. No scheduled task runs, and nothing is written.
+    """
+    spec, results = spec_in_force(spec, version, rules_version), []
+    faults, has_budget = _Faults([], core_declines=True), bool(capacity_terms(version).block_work)
+    with version.branch() as branch:
+        for signed in transactions:
+            place = BlockContext(height, time_ms, spec, rules_version, parent=version)
+            budget = DueBudget(spec.parameters.due_per_block) if has_budget else None
+            if has_budget and place.has(Gate.SIMPLE_DEALINGS):
+                place = replace(place, effort=WorkMeter())
+                place.effort.begin(MAX_EFFORT, is_simple=is_simple(signed.transaction.operations, rules_version))
+            current = replace(signed, transaction=replace(signed.transaction, valid_until=height))
+            receipt, books, _, rule = _execute_one(branch, current, place, budget, faults)
+            if books is not None:
+                books.post(branch)
+            results.append((receipt, rule))
+    return results
 
 
 @dataclass(frozen=True, slots=True)

@@ -446,6 +446,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "transactions": Tells.OWN,  # and whatever one can name
         "lookup": Tells.NAMED,
         "simulate": Tells.NAMED,  # with valid signatures
+        "rehearse": Tells.NAMED,  # likewise
         "check": Tells.OWN,  # and to a venue about the accounts that have authorised it
         "row": Tells.OWN,
         "proofs": Tells.OWN,

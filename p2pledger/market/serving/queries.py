@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import chain
 from typing import Any, Final, NamedTuple, Protocol, cast
@@ -17,7 +17,7 @@ from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answ
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.execution.transition import simulate
+from p2pledger.market.execution.transition import rehearse, simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.accounts.markers import sees_marker
 from p2pledger.market.features.programs import trials
@@ -46,6 +46,8 @@ _MAX_VIEW_ARGUMENTS: Final = 16
 _MAX_SEVERAL_BYTES: Final = 262_144
 _BATCHED_KINDS: Final = ("several", answers.PRIORITY_READS_QUERY)
 _SMALL_VIEW_NAMES: Final = [(name,) for name in answers.SMALL_VIEWS]
+_LATEST_MS: Final = 2**42
+"""The latest time of a rehearsal, in the year 2109."""
 _ROW_US: Final = 15
 _SMALL_QUERY_US: Final = 50
 _VIEW_US: Final = 500
@@ -143,6 +145,8 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
         return partial(check_trades, version, height, time_ms, fields, reader, by_firm=by_firm), 1
     if query.kind == "simulate":
         return _simulation(state, Fields(query.arguments, what="query simulate", count=1), reader), _PROGRAM_US
+    if query.kind == "rehearse":
+        return _rehearsal(state, Fields(query.arguments, what="query rehearse", count=2), reader)
     if query.kind == "view":
         cost_us = _PROGRAM_US if _runs_programs(query, state) else _VIEW_US + sum(map(version.count, _READ_BY_VIEWS))
         return _view(state, Fields(query.arguments, what="query view", count=2), reader), cost_us
@@ -385,6 +389,38 @@ def _simulation(final: FinalState, fields: Fields, reader: Reader) -> Callable[[
     return run
 
 
+def _rehearsal(final: FinalState, fields: Fields, reader: Reader) -> tuple[Callable[[], answers.RehearsalAnswer], int]:
+    """Prepare the execution of several transactions on the newest final state, and estimate its cost in microseconds.
+
+    Signatures are needed as in a simulation. Programs are refused, because the node could not pause them.
+    """
+    items = fields.array("transactions", most=answers.MAX_REHEARSED)
+    time_ms = max(fields.integer("time_ms", most=_LATEST_MS), final.final_block.header.time_ms + 1)
+    encoded = [each for each in items if isinstance(each, bytes)]
+    size_bytes = sum(map(len, encoded))
+    if len(encoded) < len(items) or size_bytes > answers.MAX_REHEARSED_BYTES:
+        raise NoAnswer("bad_arguments", f"a rehearsal has at most {answers.MAX_REHEARSED_BYTES} bytes of transactions")
+    state, height, rules, give_way = final.final_version, final.final_height, final.next_rules_version, final.give_way
+
+    def transactions() -> Iterator[SignedTransaction]:
+        for data in encoded:
+            give_way()
+            signed = SignedTransaction.decode(data, limit_bytes=final.genesis.parameters.max_transaction_bytes)
+            if signed.transaction.valid_until or gas_limit_of(signed.transaction.operations):
+                raise NoAnswer("bad_arguments", "a rehearsed transaction has a valid_until of 0, and runs no program")
+            if not (reader.reads_all or _is_signed(data, final)):
+                raise reader.refusal("the rehearsal of a transaction that others have not signed")
+            yield signed
+
+    def run() -> answers.RehearsalAnswer:
+        spec = Chainspec.of(final.genesis)
+        results = rehearse(state, transactions(), height=height + 1, time_ms=time_ms, spec=spec, rules_version=rules)
+        lines = [answers.RehearsalLine(receipt.code, receipt.operation, rule) for receipt, rule in results]
+        return answers.RehearsalAnswer(height, tuple(lines))
+
+    return run, _VIEW_US + size_bytes  # Python executes about a byte of operations in a microsecond.
+
+
 def _is_signed(data: bytes, final: FinalState) -> bool:
     """Return whether all signatures of a transaction are valid. Raise PeerFault if it has more than a block allows."""
     parameters = final.genesis.parameters
@@ -439,9 +475,9 @@ _OF_STATES: Final[dict[str, tuple[int, Callable[[State, Fields, Reader], answers
 
 OF_ANY_STATE: Final = (*_OF_STATES, "supply")
 """The kinds of query that can be answered for a past state as well as for the newest one."""
-OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK_QUERY, "view", *_BATCHED_KINDS)
+OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", "rehearse", CHECK_QUERY, "view", *_BATCHED_KINDS)
 """The queries that the market answers for a node."""
 KINDS: Final = (*NODE_QUERY_KINDS, *OWN_KINDS)
 """All queries of a market's node."""
-HEAVY: Final = ("supply", "view", "several", "transactions", "snapshot", "log")
+HEAVY: Final = ("supply", "view", "rehearse", "several", "transactions", "snapshot", "log")
 """The queries whose answers may read the whole state, or a whole block."""

@@ -11,7 +11,7 @@ NOT_LINEARIZABLE: Final = "not_linearizable"
 READ_INDEX_QUERY: Final = "read_index"
 CURRENT_STATE_QUERIES: Final = frozenset(
     {"current", "holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"}
-    | {"simulate", "check", "row", "proofs", "several", "priority_reads", "recent", "log"}
+    | {"simulate", "rehearse", "check", "row", "proofs", "several", "priority_reads", "recent", "log"}
 )
 """The queries whose answers a later block can outdate. The others are about the past, or about the node itself."""
 _REASON_MESSAGES: Final = {

@@ -332,6 +332,28 @@ class SimulationAnswer(Reply):
     """The name of the market rule that would refuse the transaction, if any."""
 
 
+MAX_REHEARSED: Final = 2_048
+MAX_REHEARSED_BYTES: Final = 786_432
+"""The limits on the transactions of one ``rehearse`` query."""
+
+
+@dataclass(frozen=True, slots=True)
+class RehearsalLine:
+    """The receipt that one transaction would get, and the name of the market rule that would refuse it, if any."""
+
+    code: int
+    operation: int
+    rule: _RuleName
+
+
+@dataclass(frozen=True, slots=True)
+class RehearsalAnswer(Reply):
+    """The results that transactions would have, one after the other, on the state of ``height``."""
+
+    height: int
+    lines: Annotated[tuple[RehearsalLine, ...], within(0, MAX_REHEARSED)]
+
+
 @dataclass(frozen=True, slots=True)
 class RowAnswer(Reply):
     """A row of the state with its proof.

@@ -221,6 +221,8 @@ class Spelling:
     def _date(self, column: Column, note: str, cell: Cell) -> str:
         is_typed = not isinstance(cell, str) and cell[0] == "date"
         text = cell[1] if is_typed else _checked(column, self._untyped(cell))[: _MAX_DATE_LENGTH + 1]
+        if not text:
+            return ""
         if column.name == "settlement_date" and (days := _OFFSET.fullmatch(text)):
             return f"T+{int(days[1])}"
         readings, clock, zone = _moment(text)
@@ -236,7 +238,7 @@ class Spelling:
             return day
         offset = _offset(zone)
         if self._zone is None:
-            if offset == timedelta() and clock // timedelta(hours=1) > _LAST_SAFE_HOUR[column.name]:
+            if offset == timedelta() and clock // timedelta(hours=1) > _LAST_SAFE_HOUR.get(column.name, 11):
                 raise ValueError(f"{text} in UTC may be on the market's next day. Name the market's zone with --zone")
             return day
         if offset is None:

@@ -66,8 +66,25 @@ VALUATION: Final = (
 )
 """The columns of holdings that only check the quantity."""
 
+DESCRIPTION_COLUMNS: Final = (
+    Column("currency", "asset", is_required=False),
+    Column("cfi", "code", is_required=False),
+    Column("ticker", is_required=False, max_bytes=16),
+    Column("mic", "code", is_required=False),
+    Column("issue_size", "number", is_required=False),
+    Column("issue_date", "date", is_required=False),
+    Column("maturity_date", "date", is_required=False),
+    Column("governing_law", is_required=False, max_bytes=64),
+)
+"""The columns of instruments that give a security its reference data. They count only beside a currency."""
+
 _FURTHER: Final = {
-    "instruments": (Column("face_value", "number", is_required=False), Column("quoted_in", "word", is_required=False)),
+    "parties": (Column("broker", is_required=False),),
+    "instruments": (
+        Column("face_value", "number", is_required=False),
+        Column("quoted_in", "word", is_required=False),
+        *DESCRIPTION_COLUMNS,
+    ),
     "holdings": (Column("register", "code", is_required=False), *VALUATION),
     "trades": (
         Column("register", "code", is_required=False),

@@ -17,7 +17,7 @@ from p2pledger.primitives.names import AssetKind, asset_text, opened_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.importing.arithmetic import StatedAmounts
 from p2pledger.services.importing.mapping import Format
-from p2pledger.services.importing.market import Market, Position, units
+from p2pledger.services.importing.market import Market, Position, description_key, units
 from p2pledger.services.importing.quantities import resolve_holding
 from p2pledger.services.importing.report import MAX_LISTED, Problem
 from p2pledger.services.importing.sending import Job, Sender, refusal
@@ -87,6 +87,11 @@ class Holdings:
         self._issued[asset] = self._issued.get(asset, 0) + amount
         if self._issued[asset] > U64_MAX:
             raise BadCell("quantity", f"all holdings of {asset_text(asset)} together exceed 64 bits")
+        if amount and len(market.namesakes(asset_text(asset)[:12])) == 1:  # The ledger adds up several registers.
+            described = await market.description(asset)
+            if described and 0 < described.issue_size < self._issued[asset] - line.redeemed:
+                size = market.amount(asset, described.issue_size)
+                raise BadCell("quantity", f"with this row, all holdings together exceed the issue size, {size}")
         return self._staging.rewrite(row, row.data, State.NEW if amount else State.PRESENT)
 
     def _record_unconfirmed(self, row: Row, column: str, cause: str) -> None:
@@ -127,16 +132,13 @@ class Holdings:
         account, asset, amount = row.data
         issuer = self._market.assets[asset].issuer
         operations = opening_operations(issuer, account, asset, amount)
-        return Job(row, operations[0].salt, operations, (issuer,), (account, asset))
+        return Job(row, operations[0].salt, operations, (issuer,), (account, asset, description_key(asset)))
 
     def _done(self, job: Job, outcome: Outcome) -> None:
         if outcome.ok:
             self._staging.mark(job.row, State.ENTERED)
         elif outcome.code == Reason.ACCOUNT_EXISTS:
             self._repeats.append(job.row)
-        elif outcome.code == Reason.NOT_ACCREDITED:
-            how = "Its depository runs 'p2pledger party accredit', 'asset describe' and 'asset set-status'"
-            self._staging.fail(job.row, "", f"{refusal(outcome).rstrip('.')}. {how}. Then import again")
         else:
             self._staging.fail(job.row, "", refusal(outcome))
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import Cell, text_in, unwrapped
-from p2pledger.services.importing.columns import COLUMNS, TABLES, VALUATION
+from p2pledger.services.importing.columns import COLUMNS, DESCRIPTION_COLUMNS, TABLES, VALUATION
 from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
 from p2pledger.services.importing.vocabulary import (
     CHARGE,
@@ -55,7 +55,11 @@ _CHARGE_WORDS: Final = re.compile(
 """Matches an unknown header whose column, though ignored, may explain an amount."""
 _MARKERS: Final = {"trades": (NET_AMOUNT, CHARGE), "instruments": (LOCAL_CODE,)}
 """The meanings that a mapping may give a header, besides the columns of its table."""
+_CODES: Final = (LOCAL_CODE, "ticker")
 _VALUATION: Final = tuple(each.name for each in VALUATION)
+_DESCRIPTION: Final = tuple(each.name for each in DESCRIPTION_COLUMNS)
+_WITHOUT_CURRENCY: Final = {"cfi": DESCRIBES, "maturity_date": DESCRIBES, "ticker": LOCAL_CODE}
+"""The meanings that these columns have in a table of instruments that describes no security."""
 _MAX_SPLIT_LENGTH: Final = 100
 _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]+mm(dd|tt)"))
 
@@ -104,7 +108,7 @@ class Layout:
             self.places = _columns("trades", self.headings)
         self.charges = [at for at in range(len(self.names)) if self.table == "trades" and self._is_charge(at)]
         """The positions of the columns of charges. An ignored one is among them, since the amount may include it."""
-        self.local_codes = [at for at, each in enumerate(self.headings) if each.meaning == LOCAL_CODE]
+        self.local_codes = [at for at, each in enumerate(self.headings) if each.meaning in _CODES]
         self.venues = self._find_venues()
         """The positions of the descriptive columns that give the place of trade."""
         self.unnamed = [at for at, each in enumerate(self.headings) if not self.names[at] and not each.is_mapped]
@@ -197,7 +201,8 @@ class Layout:
                 own = [_known_heading(table, name) if name else Heading(IGNORE) for name in self.names]
                 meanings = {each.meaning for each in own} - ({DESCRIBES} if table == "instruments" else set())
                 needed = {each.name for each in TABLES[table] if each.is_required}
-                if table != stated and needed <= meanings <= {*_identifying(table), LOCAL_CODE, IGNORE}:
+                allowed = COLUMNS[table] if table == "instruments" else _identifying(table)
+                if table != stated and needed <= meanings <= {*allowed, LOCAL_CODE, IGNORE}:
                     if self._missing(stated, self._read(stated)) or self._by_position:
                         return table, _resolve_choices(table, self.names, own)
             return stated, self._read(stated)
@@ -241,7 +246,7 @@ class Layout:
         if table in ("holdings", "trades") and "instrument" in self._missing(table, headings):
             # A ticker only describes, unless nothing else names the security.
             descriptive = (at for at, each in enumerate(headings) if each.meaning == DESCRIBES)
-            codes = [at for at in descriptive if _known_heading("instruments", names[at]).meaning == LOCAL_CODE]
+            codes = [at for at in descriptive if _known_heading("instruments", names[at]).meaning in _CODES]
             if len(codes) == 1:
                 headings[codes[0]] = Heading("instrument")
         return _resolve_choices(table, names, headings)
@@ -267,6 +272,9 @@ class Layout:
     def _missing(self, table: str, headings: Sequence[Heading]) -> list[str]:
         format, there = self._format, {*_columns(table, headings), *self._format.defaults}
         needed = [each.name for each in TABLES[table] if each.is_required]
+        if table == "instruments" and not set(_columns(table, headings)).isdisjoint(_DESCRIPTION):
+            needed.append("currency")
+            there = {*there - {"currency"}, *_columns(table, headings)}
         if table == "trades":
             if not there.isdisjoint(("counterparty", "side", "party")) and there.isdisjoint(("seller", "buyer")):
                 needed = [each for each in needed if each not in ("seller", "buyer")]
@@ -288,7 +296,8 @@ def _misspelt(header: str, columns: Collection[str]) -> str:
 
 def _identifying(table: str) -> set[str]:
     """Return the columns by which a table is recognised. A price or a currency is no sign of holdings."""
-    return set(COLUMNS[table]).difference(_VALUATION if table == "holdings" else ())
+    shared = {"parties": ("broker",), "instruments": _DESCRIPTION, "holdings": _VALUATION}
+    return set(COLUMNS[table]).difference(shared.get(table, ()))
 
 
 def _columns(table: str, headings: Sequence[Heading]) -> dict[str, int]:
@@ -301,6 +310,10 @@ def _columns(table: str, headings: Sequence[Heading]) -> dict[str, int]:
 
 def _resolve_choices(table: str, names: Sequence[str], headings: Sequence[Heading]) -> list[Heading]:
     """Give each heading the meaning that the others leave for it."""
+    if table == "instruments" and all(each.meaning != "currency" for each in headings):
+        headings = [
+            x if x.is_mapped else x._replace(meaning=_WITHOUT_CURRENCY.get(x.meaning, x.meaning)) for x in headings
+        ]
     chosen = {each.meaning for each in headings if each.is_first_choice}
     has_amount, resolved = any(each.meaning == "amount" for each in headings), []
     for name, heading in zip(names, headings, strict=True):

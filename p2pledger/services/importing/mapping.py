@@ -33,7 +33,7 @@ NET_AMOUNT: Final = "net_amount"
 BY_CONTENT: Final = "content"
 _NAMES: Final = list(dict.fromkeys(name for columns in COLUMNS.values() for name in columns))
 VALUES_OF: Final = {
-    **dict.fromkeys(("party", "seller", "buyer", "counterparty", "sponsor", "issuer"), "party"),
+    **dict.fromkeys(("party", "seller", "buyer", "counterparty", "sponsor", "issuer", "broker"), "party"),
     **{name: name for name in ("instrument", "currency", "register", "calendar", "roles", "country", "place_of_trade")},
     **{name: name for name in WORDS},
     **dict.fromkeys(("price_currency", "charge_currency"), "currency"),

@@ -29,8 +29,9 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.instruments import Describe
 from p2pledger.primitives.market.lookalikes import skeleton, skeleton_with_marks
-from p2pledger.primitives.market.parties import AccountKind
+from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, Tier
 from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name, suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
@@ -54,7 +55,7 @@ _MAX_SUGGESTIONS: Final = 200
 class Market:
     """The standing data of the ledger and the files.
 
-    Call ``load`` first. ``absent`` holds the accounts and assets of the files that are not on the ledger yet.
+    Call ``load`` first. ``absent`` holds the files' accounts, assets and descriptions that the ledger lacks so far.
     """
 
     def __init__(self, remote: RemoteNetwork, client: Client) -> None:
@@ -82,6 +83,7 @@ class Market:
         self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
         self._by_local_code: defaultdict[str, set[bytes]] = defaultdict(set)
         self._quoted_in: dict[bytes, str] = {}
+        self._descriptions: dict[bytes, InstrumentRow | Describe | None] = {}
         self._quotations: dict[bytes, Quotation] = {}
         self._is_readable: dict[bytes, bool] = {}
         self._suggestions: dict[str, str] = {}
@@ -166,11 +168,34 @@ class Market:
             self._by_local_code[code].add(asset)
             self._by_local_code[f"{code}@{register}"].add(asset)
 
+    def add_sub_account(self, broker: bytes, opening: OpenSubAccount) -> None:
+        """Make a new sub-account known to the rows that follow, as ``BROKER/CUSTOMER``."""
+        self._accounts[f"{self.name(broker)}/{self.name(opening.customer)}"] = opening.id
+        self._owners[opening.id] = Owner(broker, broker, Tier.INVESTOR, AccountKind.SEGREGATED, opening.account)
+        self._signing[opening.id] = self.keys_of(broker)
+        self.absent.add(opening.id)
+
+    def add_description(self, describe: Describe) -> None:
+        """Make a new description known to the rows that follow."""
+        self._descriptions[describe.asset] = describe
+        self.absent.add(description_key(describe.asset))
+
+    async def read_public_row(self, table: int, key: bytes) -> bytes | None:
+        """Return a row without its proof, which a network lacks until its first transaction."""
+        before = (int.from_bytes(key) - 1).to_bytes(len(key))
+        return dict((await self.client.rows(table, after=before, limit=1)).lines).get(key)
+
+    async def description(self, asset: bytes) -> InstrumentRow | Describe | None:
+        """Return an asset's reference data, from the ledger or the files."""
+        if asset not in self._descriptions:
+            row = None if asset in self.absent else (await self.client.row(InstrumentRow.table, asset)).value
+            self._descriptions[asset] = InstrumentRow.decode(row) if row else None
+        return self._descriptions[asset]
+
     async def quotation(self, asset: bytes) -> Quotation:
         """Return how an asset is quoted, by its row among the instruments or else by its CFI code."""
         if asset not in self._quotations:
-            row = None if asset in self.absent else (await self.client.row(InstrumentRow.table, asset)).value
-            described = InstrumentRow.decode(row) if row else None
+            described = await self.description(asset)
             category = described.cfi[:1] if described else ""
             quantity_type = self._quoted_in.get(asset) or UNITS * (category in _COUNTED_CLASSES)
             self._quotations[asset] = Quotation(
@@ -208,8 +233,19 @@ class Market:
                 self._accounts[name] = await self.read_policy(account)
                 return account
         self.on_unknown("party", name)
+        if len(pair := [part.strip() for part in name.split("/")]) == 2:
+            if not self.bad_names.isdisjoint(pair):
+                raise BadCell(column, "")
+            if name not in self._suggestions:
+                await self.look_up(pair)
+            if all(map(self.find_party, pair)):
+                how = f"{pair[0]} imports the party with a column broker, or runs 'p2pledger account open-sub'"
+                raise BadCell(column, f"there is no sub-account {name!r} that you may see. To open it, {how}")
         similar = await self._similar_names(name) if self._needs_suggestion(name) else ()
-        raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, similar)}".strip())
+        hint = _or_remedy(
+            self._suggest(name, similar), "Add it to a table of parties, or run 'p2pledger party register'"
+        )
+        raise BadCell(column, f"there is no party {name!r}. {hint}")
 
     async def _similar_names(self, name: str) -> Iterable[str]:
         return self._accounts
@@ -265,7 +301,9 @@ class Market:
         if len(found) > 1:
             raise BadCell(column, f"{code} is in several registers. Write {' or '.join(map(asset_text, found))}")
         if not found:
-            raise BadCell(column, f"there is no instrument {code}. {self._suggest(code, self._by_code)}".strip())
+            remedy = "Add it to a table of instruments, or run 'p2pledger asset define'"
+            hint = _or_remedy(self._suggest(code, self._by_code), remedy)
+            raise BadCell(column, f"there is no instrument {code}. {hint}")
         return self.assets[found[0]]
 
     def add_business_days(self, day: int, count: int, calendar: str, asset: bytes) -> int:
@@ -408,6 +446,23 @@ class Market:
                 if not (after := page.next):
                     break
         return lines
+
+
+def _or_remedy(suggestion: str, remedy: str) -> str:
+    """Return the suggestion for a typing error, or else also say how to make the missing record."""
+    return suggestion if suggestion.startswith("Did you mean") else f"{remedy}. {suggestion}".strip(". ")
+
+
+def description_key(asset: bytes) -> bytes:
+    """Return the entry of ``Market.absent`` for an asset's description."""
+    return asset + b"description"
+
+
+def require_same(column: str, given: object, present: object) -> None:
+    if given != present:
+        raise BadCell(
+            column, f"it is {given}, but the ledger has {present or 'none'}. An import never changes existing entries"
+        )
 
 
 def units(column: str, number: str, asset: AssetLine) -> int:

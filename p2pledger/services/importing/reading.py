@@ -77,9 +77,11 @@ def read_rows(
                     further["place_of_trade"] = " / ".join(place[0]) if place else ""
                     cells |= {name: cell for name, cell in further.items() if cell}
                 elif table == "instruments":
-                    face_value, quoted_in, _ = row.data[len(columns) :]
-                    further = {"face_value": face_value, "quoted_in": quoted_in}
+                    face_value, quoted_in, _, description = row.data[len(columns) :]
+                    further = {"face_value": face_value, "quoted_in": quoted_in, **description}
                     cells |= {name: cell for name, cell in further.items() if cell}
+                elif table == "parties" and (broker := row.data[len(columns)]):
+                    cells["broker"] = broker
                 yield table, cells
         yield from staging.problems()
 

@@ -1,6 +1,7 @@
 """Turns the cells of one row into a staged row: it applies units, currencies, sides and signs.
 
-A staged row has the cells of ``TABLES``. An instrument then has its face value, its quotation and its local codes.
+A staged row has the cells of ``TABLES``. A party then has its broker.
+An instrument has its face value, its quotation, its local codes and the cells of its description.
 A holding has its ``StatedAmounts``, and whether its header is the template's.
 A trade has its action, the reference that it replaces, its currency as written if that was translated, its party, and
 its ``StatedAmounts`` if it has more numbers than units and a payment. These are resolved once the face value is known.
@@ -29,7 +30,7 @@ from p2pledger.services.importing.arithmetic import (
     resolve_legs,
 )
 from p2pledger.services.importing.cells import Cell, Spelling, normalise_value, text_in, unwrapped
-from p2pledger.services.importing.columns import TABLES
+from p2pledger.services.importing.columns import DESCRIPTION_COLUMNS, TABLES
 from p2pledger.services.importing.layout import Heading, Layout
 from p2pledger.services.importing.mapping import IGNORE, Format
 from p2pledger.services.importing.report import MAX_LISTED
@@ -101,7 +102,7 @@ class RowReader:
             valuation = tuple(self._state_valuation(values, quantity))
             return [values["party"], code, quantity, valuation, self._is_template, money_fault]
         if table == "parties":
-            return [values[each.name] for each in TABLES[table]]
+            return [*(values[each.name] for each in TABLES[table]), values["broker"]]
         if values["instrument"] in MINOR_UNITS:
             raise BadCell("instrument", f"it is a minor currency unit. Write {MINOR_UNITS[values['instrument']]}")
         values["decimals"], (face_value, unit) = values["decimals"][0], values["face_value"]
@@ -110,7 +111,19 @@ class RowReader:
             face_value and _shifted(face_value, self._power("face_value", unit)),
             values["quoted_in"],
             [code for cell in further if not _BLANK.fullmatch(code := normalise_value(unwrapped(text_in(cell))))],
+            self._description(values),
         ]
+
+    def _description(self, values: dict[str, Any]) -> dict[str, str]:
+        """Return the cells of an instrument's reference data that are filled in."""
+        if "currency" not in self._layout.places:  # A default currency is that of the trades' payments.
+            return {}
+        size, unit = values["issue_size"]
+        if size and (unit.currencies or self._headings["issue_size"].unit.currencies):
+            raise BadCell("issue_size", "it is an amount of money, but must count units")
+        values["issue_size"] = size and _shifted(size, self._power("issue_size", unit))
+        values["currency"] = CURRENCY_NAMES.get(values["currency"], values["currency"])
+        return {each.name: cell for each in DESCRIPTION_COLUMNS if not _BLANK.fullmatch(cell := values[each.name])}
 
     def odd_signs(self) -> Iterator[tuple[int, str, str]]:
         """Yield the line, column and cause of rows whose sign differs from most others of their side."""

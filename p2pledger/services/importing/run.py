@@ -134,6 +134,8 @@ async def _load_market(remote: RemoteNetwork, client: Client, staging: Staging) 
                 break
             cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
             names.update(cells[name] for name in _PARTY_COLUMNS[table])
+            if table == "parties":
+                names.add(row.data[len(columns)])  # Its broker.
             leis.add(cells.get("lei", ""))
     market = (Market if len(names) > max_names else PartialMarket)(remote, client)
     market.on_unknown = staging.note_unknown
@@ -211,9 +213,10 @@ class _Run:
             await trades.check_funds(free)
         if self._staging.problem_count:
             return self._report(is_valid=False)
-        if isinstance(self._sender, ApprovalSender) and self._staging.counts("parties")[State.NEW]:
+        if isinstance(self._sender, ApprovalSender) and self._standing.has_new_parties:
             why = "she alone would hold their keys"
             raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
+        self._warn(*self._standing.warnings())
         if has_own_drafts or (trades.has_blotter and self._staging.counts("trades")[State.NEW]):
             is_guarded = market.has_bookings and trades.pairing.days
             self._warn(_OTHER_TERMS if is_guarded else _OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES)
@@ -223,7 +226,7 @@ class _Run:
         await self._sender.withdraw_superseded()
         if isinstance(self._sender, ApprovalSender):
             await self._sender.finish(is_correcting=self._is_correcting)
-        self._warn(*await trades.pairing.warnings())
+        self._warn(*await trades.pairing.warnings(), *filter(None, [self._sender.rehearsal.warning]))
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
     def _warn(self, *warnings: str) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 from typing import Final, NamedTuple
 
 import trio
@@ -25,12 +26,13 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.opening_holdings import salt_of as salt_of
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
+from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.rehearsal import Rehearsal, Step
 from p2pledger.services.importing.report import MAX_LISTED
-from p2pledger.services.importing.staging import Row, Staging, State
+from p2pledger.services.importing.staging import PAGE, Row, Staging, State
 
 DRAFT_DAYS: Final = 7
 ENTERED_AS_SIDE: Final = "we have entered our own side of this trade. Import your file again"
@@ -38,13 +40,25 @@ _WITHDRAWN: Final = "replaced by a later import"
 _CORRECTED: Final = "the trade has been cancelled or corrected"
 _ATTEMPTS: Final = 3
 """How often a transaction is sent if it keeps expiring before a block includes it."""
+_DESCRIBE: Final = (
+    "Import its row of instruments with a column currency, "
+    "or run 'p2pledger party accredit', 'asset describe' and 'asset set-status'"
+)
+_REMEDIES: Final = (
+    (Reason.NOT_ACCREDITED, "no description", _DESCRIBE),
+    (Reason.NOT_ACCREDITED, "", "Its depository accredits the issuer with 'p2pledger party accredit'"),
+    (Reason.INACTIVE, "", "Its depository activates it with 'p2pledger asset set-status --status active'"),
+    (Reason.INELIGIBLE, "", "If the holder lacks a claim, a trusted issuer runs 'p2pledger party claim issue'"),
+    (Reason.NOT_PERMITTED, "", "'p2pledger party permissions explain' shows who may do this"),
+)
+"""For a refusal's code and words of its rule, the command that makes the missing record."""
 
 
 def refusal(outcome: Outcome) -> str:
     """Return the text that explains why the ledger refused a row."""
-    return f"the ledger refused it: {reason_message(outcome.code).rstrip('.')}" + f" ({outcome.rule})" * bool(
-        outcome.rule
-    )
+    rule = f" ({outcome.rule})" * bool(outcome.rule)
+    remedies = (text for code, words, text in _REMEDIES if code == outcome.code and words in outcome.rule)
+    return ". ".join([f"the ledger refused it: {reason_message(outcome.code).rstrip('.')}{rule}", *islice(remedies, 1)])
 
 
 class Job(NamedTuple):
@@ -60,11 +74,16 @@ class Job(NamedTuple):
     is_separate: bool = False
 
 
+def pages_of(jobs: Sequence[Job]) -> Iterator[Sequence[Job]]:
+    return (jobs[start : start + PAGE] for start in range(0, len(jobs), PAGE))
+
+
 class Sender:
-    """Sends the jobs of an import. In a dry run it sends nothing, and every transaction succeeds."""
+    """Sends the jobs of an import. In a dry run the ledger only rehearses them (``rehearsal.py``)."""
 
     def __init__(self, market: Market, staging: Staging, *, is_dry_run: bool, timeout_s: float) -> None:
         self._market, self._staging, self.is_dry_run, self._timeout_s = market, staging, is_dry_run, timeout_s
+        self.rehearsal = Rehearsal(market.client, market.now_ms)
         self._posted: defaultdict[bytes, list[DraftLine]] = defaultdict(list)
         self._asked: defaultdict[bytes, list[DraftLine]] = defaultdict(list)
         self._open: defaultdict[bytes, int] = defaultdict(int)
@@ -75,7 +94,7 @@ class Sender:
         """The rows whose operations wait for a colleague's approval (``approvals.py``)."""
 
     async def load(self) -> None:
-        """Read the drafts that the local parties have posted, and the trades that others ask them to sign."""
+        """Read the drafts that the local parties have posted, and the trades and accounts that await them."""
         for account in self._market.own:
             after = b""
             while True:
@@ -89,7 +108,7 @@ class Sender:
                     if line.by == account and line.status in ("open", "declined"):
                         self._posted[bytes.fromhex(line.salt)].append(line)
                         self._open[account] += line.status == "open"
-                    elif line.status == "open" and line.about[0] == "instruct":
+                    elif line.status == "open" and line.about[0] in ("instruct", "register_account"):
                         if line.by not in self._market.own and account in (*line.signed, *line.missing):
                             self._asked[bytes.fromhex(line.salt)].append(replace(line, missing=(account,)))
                 if not (after := page.next):
@@ -167,11 +186,9 @@ class Sender:
         return job._replace(operations=operations, signers=(by, *here), missing=missing)
 
     def _sign(self, jobs: Sequence[Job]) -> list[tuple[Job, OutboxEntry]]:
-        if self.is_dry_run:
-            return [(job, OutboxEntry(b"", b"")) for job in jobs]
         market, genesis, unsigned = self._market, self._market.client.genesis, []
         window = genesis.parameters.replay_window
-        until = market.client.seen_height + window - window // 10
+        until = 0 if self.is_dry_run else market.client.seen_height + window - window // 10
         salts = os.urandom(16 * len(jobs))
         for at, job in enumerate(jobs):
             payer = market.own[0] if market.fee else job.signers[0]  # New parties have no native money.
@@ -188,7 +205,8 @@ class Sender:
     async def _deliver(self, signed: Sequence[tuple[Job, OutboxEntry]], done: Callable[[Job, Outcome], object]) -> None:
         for attempts_left in reversed(range(_ATTEMPTS)):
             if self.is_dry_run or not signed:
-                outcomes = [Outcome(b"", 0, 0, Reason.OK, WHOLE_TRANSACTION)] * len(signed)
+                steps = [Step(job.row.id, job.operations, job.needs + job.signers, x.signed) for job, x in signed]
+                outcomes = await self.rehearsal.run(steps)
             else:
                 entries = [entry for _, entry in signed]
                 outcomes = await self._market.client.submit_outbox_entries(entries, timeout_s=self._timeout_s)

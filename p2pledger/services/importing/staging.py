@@ -185,6 +185,10 @@ class Staging:
     def rows(self, table: str, *states: State) -> Iterator[Row]:
         return (row for page in self.pages(table, *states) for row in page)
 
+    def unfinished(self, table: str) -> set[int]:
+        """Return the rows that have failed or wait, so that their further steps cannot be sent."""
+        return {row.id for row in self.rows(table, State.DRAFTED, State.WAITING, State.FAILED)}
+
     async def check(self, table: str, check: Callable[[Row], Awaitable[None]]) -> None:
         """Call ``check`` for each readable row, and note the ``BadCell`` that it raises."""
         for page in self.pages(table, State.NEW):
@@ -192,10 +196,13 @@ class Staging:
                 try:
                     await check(row)
                 except BadCell as bad:
-                    self.mark(row, State.FAILED)
-                    if bad.cause:
-                        self.problem(row.source, row.line, bad.column, bad.cause)
+                    self.refuse(row, bad)
             await trio.lowlevel.checkpoint()
+
+    def refuse(self, row: Row, bad: BadCell) -> None:
+        self.mark(row, State.FAILED)
+        if bad.cause:
+            self.problem(row.source, row.line, bad.column, bad.cause)
 
     def counts(self, table: str) -> dict[int, int]:
         """Return the number of rows in each state. GROUP BY would sort them, in up to 2 MiB of further memory."""

@@ -35,19 +35,14 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.prices import read_price
 from p2pledger.services.face_values import face_value_of
-from p2pledger.services.importing.market import Market
-from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
-from p2pledger.services.importing.staging import PAGE, BadCell, Row, Staging, State
+from p2pledger.services.importing.customers import Customers
+from p2pledger.services.importing.descriptions import Descriptions, described_key
+from p2pledger.services.importing.market import Market, require_same
+from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal, salt_of
+from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 from p2pledger.services.importing.vocabulary import FACE
 
 _MAX_DECIMALS: Final = 18
-
-
-def _require_same(column: str, given: object, present: object) -> None:
-    if given != present:
-        raise BadCell(
-            column, f"it is {given}, but the ledger has {present or 'none'}. An import never changes existing entries"
-        )
 
 
 class Standing:
@@ -59,6 +54,15 @@ class Standing:
         self._openings: list[Job] = []
         self._registrations: list[Job] = []
         self._definitions: list[Job] = []
+        self._customers, self._descriptions = Customers(market, staging), Descriptions(market, staging)
+
+    @property
+    def has_new_parties(self) -> bool:
+        return bool(self._registrations)
+
+    def warnings(self) -> Iterator[str]:
+        yield from self._customers.warnings()
+        yield from self._descriptions.warnings()
 
     async def check(self) -> None:
         staging, bad_names = self._staging, self._market.bad_names
@@ -67,13 +71,24 @@ class Standing:
         self._leis = {line.lei: line.name for line in known if line.lei}
         await staging.check("parties", self._check_party)
         bad_names.update(row.data[0] for row in staging.rows("parties", State.UNREADABLE, State.FAILED))
+        for row in staging.rows("parties", State.NEW, State.PRESENT):  # A broker's row may follow its customers'.
+            await self._check_broker(row)
         await staging.check("instruments", self._check_instrument)
         for row in staging.rows("instruments", State.UNREADABLE, State.FAILED):
             bad_names.update((row.data[0], f"{row.data[0]}@{row.data[1]}"))
 
+    async def _check_broker(self, row: Row) -> None:
+        name, _, _, _, sponsor, _, *broker = row.data
+        try:
+            if any(broker) and await self._customers.check(row, self._market.known_account(name), broker[0], sponsor):
+                self._staging.mark(row, State.NEW)
+        except BadCell as bad:
+            self._market.bad_names.add(f"{broker[0]}/{name}")
+            self._staging.refuse(row, bad)
+
     async def _check_party(self, row: Row) -> None:
         market = self._market
-        name, role_names, country, lei, sponsor_name, public_key = row.data
+        name, role_names, country, lei, sponsor_name, public_key, *broker = row.data
         if not is_valid_name(name):
             raise BadCell("name", "a name needs a letter or a digit, and only printable characters of Unicode 3.2")
         self._staging.claim("parties", market.skeleton(name).encode(), row, "name")
@@ -88,9 +103,9 @@ class Standing:
             raise BadCell("public_key", "it must have 64 hexadecimal digits")
         if account := market.find_party(name):
             present = market.parties[account]
-            _require_same("roles", " ".join(sorted(roles)), " ".join(sorted(present.roles)))
-            _require_same("country", country, present.country or country)  # Founders may have none.
-            _require_same("lei", lei or present.lei, present.lei)
+            require_same("roles", " ".join(sorted(roles)), " ".join(sorted(present.roles)))
+            require_same("country", country, present.country or country)  # Founders may have none.
+            require_same("lei", lei or present.lei, present.lei)
             policy = Policy.decode((await market.client.party(account)).policy)
             if public_key and policy.version == 1 and bytes.fromhex(public_key) not in dict(policy.keys):
                 raise BadCell("public_key", f"{name} is on the ledger with another key")
@@ -102,7 +117,7 @@ class Standing:
             raise BadCell("lei", "it is empty, but every party except an investor needs an LEI")
         if lei and self._leis.setdefault(lei, name) != name:
             raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
-        sponsor = await self._sponsor(sponsor_name, roles)
+        sponsor = await self._sponsor(sponsor_name, roles, is_customer=any(broker))
         key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else self._key(name)
         policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), self.salt(name)
         opener = market.own[0]
@@ -118,14 +133,15 @@ class Standing:
         """Return the salt of a new party's account."""
         return salt_of("party", self._market.skeleton(name))
 
-    async def _sponsor(self, name: str, roles: Sequence[Role]) -> bytes:
+    async def _sponsor(self, name: str, roles: Sequence[Role], *, is_customer: bool) -> bytes:
         market = self._market
         if name:
             sponsor = await market.account("sponsor", name)
         else:
             able = (one for one in market.own if {"depository", "operator"} & {*market.parties[one].roles})
-            if not (sponsor := next(able, b"")):
+            if not (sponsor := next(able, self._customers.depository() if is_customer else b"")):
                 raise BadCell("sponsor", "name a depository or an operator as the sponsor: none has its keys here")
+            await market.read_policy(sponsor)
         its_roles = market.parties[sponsor].roles if sponsor in market.parties else ()
         if Role.OPERATOR not in its_roles:
             if Role.DEPOSITORY not in its_roles:
@@ -144,7 +160,8 @@ class Standing:
 
     async def _check_instrument(self, row: Row) -> None:
         market = self._market
-        code, register, name, issuer_name, decimals, face_value, quoted_in, local_codes = row.data
+        code, register, name, issuer_name, decimals, face_value, quoted_in, local_codes, *further = row.data
+        description = further[0] if further else {}
         kind = AssetKind.MONEY if is_valid_currency(code) else AssetKind.SECURITY
         if kind is AssetKind.SECURITY and not is_valid_isin(code):
             raise BadCell("instrument", f"{code} is neither a currency code nor an ISIN with its check digit")
@@ -161,16 +178,18 @@ class Standing:
             raise BadCell("face_value", "an instrument that is quoted in face amount needs one")
         market.describe(asset, quoted_in, local_codes)
         if present := market.assets.get(asset):
-            _require_same("name", name, present.name)
-            _require_same("decimals", decimals or str(present.decimals), str(present.decimals))
+            require_same("name", name, present.name)
+            require_same("decimals", decimals or str(present.decimals), str(present.decimals))
             await market.look_up([present.issuer])
-            _require_same("issuer", market.name(issuer if issuer_name else present.issuer), market.name(present.issuer))
+            require_same("issuer", market.name(issuer if issuer_name else present.issuer), market.name(present.issuer))
+            is_described = await self._descriptions.check(row, present, keeper, description)
             if setting:
                 return self._definitions.append(Job(row, salt_of("face value", asset), setting, (keeper,)))
-            return self._staging.mark(row, State.PRESENT)
+            return self._staging.mark(row, State.NEW if is_described else State.PRESENT)
         places = int(decimals or (2 if kind is AssetKind.MONEY else 0))
         market.add_asset(AssetLine(asset, kind, places, issuer, 0, 0, name))
         market.absent.add(asset)
+        await self._descriptions.check(row, market.assets[asset], keeper, description)
         operations, signers = (
             (Define(asset, int(kind), places, issuer, name), *setting),
             tuple(dict.fromkeys((keeper, issuer))),
@@ -181,7 +200,7 @@ class Standing:
         """Return the operation that gives an asset its face value, unless the ledger has it."""
         market = self._market
         if present := market.face_values.get(asset_text(asset)):
-            _require_same("face_value", Decimal(text), present)
+            require_same("face_value", Decimal(text), present)
             return ()
         if kind is AssetKind.MONEY or not re.fullmatch(r"[0-9]{1,11}(\.[0-9]{1,8})?", text) or text == "0":
             raise BadCell("face_value", "only a security has one: above 0, with up to 11 digits and 8 decimals")
@@ -191,7 +210,10 @@ class Standing:
         return (SetFaceValue(keeper, asset, read_price(text)),)
 
     async def enter(self, sender: Sender) -> None:
-        """Save new keys, then open accounts, then register parties and assets. Each step needs the one before."""
+        """Save new keys, and send the steps in the order in which they need each other.
+
+        Accounts come before parties, omnibus accounts and sub-accounts; assets come before their descriptions.
+        """
         if not sender.is_dry_run:
             for key in self._keys:
                 await trio.to_thread.run_sync(key.save, free_key_path(self._market.remote.directory / "keys", key.name))
@@ -202,9 +224,19 @@ class Standing:
                 unopened.add(job.row.id)
                 self._staging.fail(job.row, "", refusal(outcome))
 
-        await sender.enter(_pages(self._openings), opened)
-        await sender.enter(_pages([job for job in self._registrations if job.row.id not in unopened]), self._entered)
-        await sender.enter(_pages(self._definitions), self._entered)
+        await sender.enter(pages_of(self._openings), opened)
+        await sender.enter(pages_of([job for job in self._registrations if job.row.id not in unopened]), self._entered)
+        await self._customers.enter(sender)
+        await sender.enter(pages_of(self._definitions), self._entered)
+        unfinished = self._staging.unfinished("instruments")
+        descriptions = [job for job in self._descriptions.jobs if job.row.id not in unfinished]
+        await sender.enter(pages_of(descriptions), self._described)
+
+    def _described(self, job: Job, outcome: Outcome) -> None:
+        if not outcome.ok:
+            return self._staging.fail(job.row, "", f"it is defined, but not described: {refusal(outcome)}")
+        self._market.absent.discard(described_key(job))
+        return self._staging.mark(job.row, State.ENTERED)
 
     def _entered(self, job: Job, outcome: Outcome) -> None:
         """Record a row's outcome. ``asset_exists`` counts as present, since a killed run may just have sent it."""
@@ -228,7 +260,3 @@ def free_key_path(folder: Path, name: str) -> Path:
     """Return an unused path for a party's key file. The file holds the party's name, so any file name will do."""
     path = key_path(folder, name)
     return key_path(folder, f"{name}-{sha256(name.encode()).hexdigest()[:8]}") if path.exists() else path
-
-
-def _pages(jobs: Sequence[Job]) -> Iterator[Sequence[Job]]:
-    return (jobs[start : start + PAGE] for start in range(0, len(jobs), PAGE))

@@ -446,8 +446,9 @@ class Trades:
         def done(job: Job, outcome: Outcome) -> None:
             nonlocal settled_count, sent_count
             is_new, settles = not isinstance(job.operations[0], Settle), isinstance(job.operations[-1], Settle)
-            if outcome.ok and not sender.is_dry_run:
+            if outcome.ok and (is_new or not sender.is_dry_run):  # A dry run leaves a pending trade pending.
                 settled_count += settles
+            if outcome.ok and not sender.is_dry_run:
                 staging.set_status(job.row, SETTLED if settles else PENDING)
             if not is_new:
                 return  # A trade that cannot settle yet stays pending, and the ledger tries it again.

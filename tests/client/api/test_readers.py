@@ -85,9 +85,9 @@ async def market(*configs: ServerConfig) -> AsyncIterator[tuple[RunningServer, A
         yield server, paid
 
 
-def unsigned(operation: Operation) -> bytes:
+def unsigned(operation: Operation, valid_until: int = 500) -> bytes:
     """A transaction with a signature that is none."""
-    body = Transaction(GENESIS.network_id, 500, bytes(16), ALICE, (operation,))
+    body = Transaction(GENESIS.network_id, valid_until, bytes(16), ALICE, (operation,))
     return body.sign([KEYS["alice"]])[:-64] + bytes(64)
 
 
@@ -125,6 +125,7 @@ async def test_each_query_is_answered_only_to_entitled_parties(configs: list[Ser
             "rows": lambda client: client.rows(Table.HOLDINGS),
             "batch": lambda client: _batch(client, paid.height),
             "simulate": lambda client: client.simulate(unsigned(Transfer(ALICE, BOB, CASH, 471))),
+            "rehearse": lambda client: client.rehearse([unsigned(Transfer(ALICE, BOB, CASH, 471), valid_until=0)], 0),
         }
         public: dict[str, Callable[[Client], Awaitable[Any]]] = {
             "status": lambda client: client.status(),
