@@ -135,7 +135,9 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
     found.update(_add_statuses(rest, parts, writers, set(retired), before, after))
     for table in parts:
         if marks.is_searched(table) and table not in rest.searched:
-            found.update(marks.row_marks(table, _changes(before, after, table), states))
+            # The records lack the views' indexes, which are most of the changes, and are not searched.
+            changes = ((key, before.get(table, key), row) for key, _, row in core.read_records(parts[table]))
+            found.update(marks.row_marks(table, changes, states))
     return History(
         *(header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules),
         header=header.encode(),

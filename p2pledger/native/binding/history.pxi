@@ -188,8 +188,9 @@ def changed_records(Version before not None, Version after not None, table, uint
             if p2l_state_width(old, number) not in (0, p2l_state_width(new, number)):
                 raise ValueError(f"table {number} has keys of other widths in the two versions")
             set_flags(flags, skipped)
-            scratch.make_room(&out, 1 << 20)
-            status = p2l_records_of_changes(old, new, number, is_view, height, flags, &out)
+            scratch.make_room(&out, 4 << 20)
+            with nogil:  # A validator calls this beside its votes.
+                status = p2l_records_of_changes(old, new, number, is_view, height, flags, &out)
             if scratch.grow(&out):
                 with nogil:
                     status = p2l_records_of_changes(old, new, number, is_view, height, flags, &out)
@@ -224,9 +225,13 @@ def posting_records(bytes postings not None, uint64_t height):
     cdef size_t size = len(postings)
     cdef uint8_t *copy = <uint8_t *> scratch.take(size, 1)
     cdef p2l_out out
+    cdef int status
     memcpy(copy, pointer(postings), size)
     scratch.make_room(&out, 2 * size)
-    check_records(size % P2L_POSTING == 0 and p2l_records_of_postings(copy, size // P2L_POSTING, height, &out) == P2L_OK)
+    check_records(size % P2L_POSTING == 0)
+    with nogil:
+        status = p2l_records_of_postings(copy, size // P2L_POSTING, height, &out)
+    check_records(status == P2L_OK)
     return copied(out.data, out.size)
 
 
@@ -411,9 +416,11 @@ def block_events(
                 changed[i].skipped = flags + 256 * i
                 set_flags(flags + 256 * i, <bytes> skipped)
             events.searched, events.searched_count = changed, len(tables)
-            is_done = p2l_block_events(&events)
-            if is_done and scratch.grow(&events.journal) | scratch.grow(&events.postings) | scratch.grow(&events.marks):
+            with nogil:
                 is_done = p2l_block_events(&events)
+            if is_done and scratch.grow(&events.journal) | scratch.grow(&events.postings) | scratch.grow(&events.marks):
+                with nogil:
+                    is_done = p2l_block_events(&events)
         finally:
             after.leave()
     finally:

@@ -1341,6 +1341,8 @@ static int cursor_open_top(struct p2l_cursor *cursor)
     const struct fork *fork = as_fork(cursor->waiting[cursor->depth - 1]);
     if (!fork_open(&fork->node))
         return 0;
+    __builtin_prefetch(fork->child[0]);
+    __builtin_prefetch(fork->child[1]);
     cursor->waiting[cursor->depth - 1] = fork->child[1];
     cursor->waiting[cursor->depth++] = fork->child[0];
     return 1;
