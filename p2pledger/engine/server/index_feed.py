@@ -3,11 +3,11 @@
 The node only queues a final block with its two states. Once the block is in ``chain.db``, a thread lets the
 application derive its history, and appends that to the feed's files (``feed_files.py``).
 
-The node comes first. It never waits for the index, and for this thread only briefly, at a start and before a
-checkpoint. If the queue is full or a write fails, blocks are skipped, and the index executes them itself.
+The node comes first. It never waits for the index, and for this thread only briefly, while it starts or stops. If the
+queue is full or a write fails, blocks are skipped, and the index executes them itself.
 
-A crash skips nothing: the feed is on disk up to the state's checkpoint, and the next start executes the later blocks
-again and feeds them.
+After a crash, the next start executes the blocks above the state's checkpoint again, and feeds them. The thread syncs
+the feed while a checkpoint is written. So a crash skips blocks only if the checkpoint has overtaken the thread.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _MAX_BLOCKS: Final = 1_024
 _MAX_WORK: Final = 32_768
 """The most transactions and tasks in the queue, beside its newest block. A queued state keeps the replaced rows."""
 _TIMEOUT_S: Final = 0.5
-"""The longest time for which a start, a checkpoint or a stop waits for the thread."""
+"""The longest time for which a start or a stop waits for the thread."""
 
 
 class _Executed(NamedTuple):
@@ -60,11 +60,8 @@ class IndexFeed:
     ) -> None:
         self._application, self._stored_height, self._log = application, stored_height, log
         self._writer = FeedWriter(directory)
-        self._missing_height = self._writer.find_next_height()
+        self._missing_height: int | None = None
         """The one block that a starting node feeds if it executes it again: that which continues the files."""
-        if self._missing_height is None:
-            with suppress(P2PLedgerError):  # A new index is built from the blocks.
-                self._missing_height = application.indexed_height(directory, network_id) + 1
         self._changed = threading.Condition()
         self._queue: deque[_Executed] = deque()
         self._queued_work = 0
@@ -72,8 +69,9 @@ class IndexFeed:
         self._is_live = self._wants_sync = self._is_closed = self._is_skipping = False
         self.height = 0
         self.on_written: Callable[[], None] = lambda: None
-        self._thread = threading.Thread(target=self._run, name="index feed", daemon=True)
+        self._thread = threading.Thread(target=self._run, args=(directory, network_id), name="index feed", daemon=True)
         self._thread.start()
+        self.flush()  # Only the thread touches the index's disk, which may have stalled.
 
     def add(self, block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> None:
         """Queue a final block that was executed on the state ``before``."""
@@ -102,10 +100,15 @@ class IndexFeed:
             self._requests += 1
             self._changed.notify_all()
 
-    def flush(self, *, is_durable: bool = False) -> bool:
+    def request_sync(self) -> None:
+        """Like ``wake``, and let the thread then sync the files."""
+        with self._changed:
+            self._wants_sync = True
+            self.wake()
+
+    def flush(self) -> bool:
         """Wait briefly until the blocks in ``chain.db`` are written, and return whether they are."""
         with self._changed:
-            self._wants_sync |= is_durable
             self.wake()
             request = self._requests
             return self._changed.wait_for(lambda: self._served_requests >= request, _TIMEOUT_S)
@@ -117,7 +120,10 @@ class IndexFeed:
             self._changed.notify_all()
         self._thread.join(_TIMEOUT_S)
 
-    def _run(self) -> None:
+    def _run(self, directory: Path, network_id: bytes) -> None:
+        with suppress(P2PLedgerError):  # A new index is built from the blocks.
+            next_height = self._writer.find_next_height()
+            self._missing_height = next_height or self._application.indexed_height(directory, network_id) + 1
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._is_closed or self._requests > self._served_requests)

@@ -177,7 +177,7 @@ async def _open_once(
                 config.directory, genesis.network_id, application, lambda: store.final_height, journal.write
             )
             opened.callback(feed.close)
-            states.before_checkpoint = partial(feed.flush, is_durable=True)
+            states.before_checkpoint = feed.request_sync
             snapshots.reader_height = partial(pruner.indexed_height, 0)
         restore = partial(
             checkpoints.restore, genesis, application, archive, snapshots, restore_peer, feed and feed.add
@@ -250,6 +250,8 @@ async def _open_once(
         )
         with trio.CancelScope(shield=True), suppress(P2PLedgerError):  # ``stop_log`` reports a failed store.
             await trio.to_thread.run_sync(checkpoints.write_now, peer)
+            if feed is not None:  # No start executes the blocks below that checkpoint again.
+                await trio.to_thread.run_sync(feed.flush)
 
 
 def _load_node_key(config: ServerConfig, genesis: Genesis) -> Keypair:

@@ -89,7 +89,7 @@ class StateStore:
         """The size of a snapshot of the state that a replay will reach."""
         self.is_rebuilt = False
         self.before_checkpoint: Callable[[], object] = lambda: None
-        """Called before the checkpoint is replaced. No start executes the blocks up to the new one again."""
+        """Called as a checkpoint begins, and must not block. No start executes the blocks up to it again."""
 
     @classmethod
     def temporary(cls, node_directory: Path) -> StateStore:
@@ -252,6 +252,7 @@ class StateStore:
         Return a copy of the version for one long scan. It reads from the disk, and pushes nothing out of the cache.
         """
         assert self._cache is not None
+        self.before_checkpoint()
         with self._saving, self._writing():
             self._attempted_height, self._attempted_s = max(height, self.height), time.process_time()
             pin = None
@@ -261,7 +262,6 @@ class StateStore:
                 self._sync_segments(segments.stop)
             self._require_files(segments)
             if height > self.height:
-                self.before_checkpoint()
                 checkpoint = Checkpoint(height, block_id, version.root(), segments, last_bytes, roots)
                 numbers = segments.start, segments.stop, last_bytes
                 data = _HEADER.pack(_MAGIC, self._network_id, *checkpoint[:3], *numbers) + roots

@@ -123,7 +123,7 @@ class FedNode:
         self.feed = IndexFeed(
             self.directory, self.genesis.network_id, self.application, lambda: self.store.final_height, self._log
         )
-        self.states.before_checkpoint = lambda: self.feed.flush(is_durable=True)
+        self.states.before_checkpoint = self.feed.request_sync
         found = self.states.read_checkpoint()
         self.version = self.states.resume(found) if found else self.states.adopt(MARKET.genesis_state(self.genesis))
         for block, batches in self.chain[found.height if found else 0 : self.height]:
@@ -243,6 +243,7 @@ def compare(seed: int, steps: int, directory: Path) -> Counter[str]:
                         counts["crashes of the index"] += 1
                     case 2 | 3:
                         node.write_checkpoint()
+                        assert has_gaps or node.feed.flush()  # Otherwise a crash may leave a gap.
                     case 4 if has_gaps and node.feed.flush() and node.segments():
                         damage(draw.choice(node.segments()), draw)
                     case 5 if node.index.state_root.is_fed:

@@ -65,7 +65,7 @@ def test_a_stalled_feed_delays_nothing_and_keeps_few_states(node, monkeypatch):
     entered, resumed = threading.Event(), threading.Event()
     append = FeedWriter.append
     monkeypatch.setattr(FeedWriter, "append", lambda *given: entered.set() or (resumed.wait() and append(*given)))
-    monkeypatch.setattr(index_feed, "_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(index_feed, "_TIMEOUT_S", None)  # Any wait for the feed would never end.
     monkeypatch.setattr(index_feed, "_MAX_BLOCKS", 3)
     node.finalise()
     node.feed.wake()
@@ -74,6 +74,7 @@ def test_a_stalled_feed_delays_nothing_and_keeps_few_states(node, monkeypatch):
         node.finalise()
         node.write_checkpoint()
         assert len(node.feed._queue) <= 3
+    monkeypatch.setattr(index_feed, "_TIMEOUT_S", 0.01)
     assert not node.feed.flush()
     assert node.notes == [
         "The index must execute blocks itself, from height 2: the node executes blocks faster than it can feed them"
@@ -81,6 +82,18 @@ def test_a_stalled_feed_delays_nothing_and_keeps_few_states(node, monkeypatch):
     resumed.set()
     node.require_equal_to_rebuilt()
     assert node.follower.replayed == 9
+
+
+def test_a_node_starts_although_the_disk_of_its_index_has_stalled(node, monkeypatch):
+    resumed = threading.Event()
+    monkeypatch.setattr(FeedWriter, "find_next_height", lambda writer: resumed.wait() and None)
+    monkeypatch.setattr(index_feed, "_TIMEOUT_S", 0.01)
+    node.finalise(3)
+    node.restart_node()
+    node.finalise(3)
+    resumed.set()
+    node.require_equal_to_rebuilt()
+    assert node.follower.replayed == 3
 
 
 @pytest.mark.parametrize("error", [OSError(errno.ENOSPC, "No space left on device"), KeyError("a bug")])
