@@ -17,6 +17,7 @@ from p2pledger.primitives.market.instruments import is_valid_cfi, is_valid_mic
 from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.text.amounts import amount_of
+from p2pledger.primitives.text.currencies import ISO_CURRENCIES
 
 DATES: Final = (11, 15, 20, 24, 54, 55)
 INDICATORS: Final = (5, 25, 64, 65)
@@ -42,19 +43,6 @@ _COUNTRIES: Final = """
     TN TO TR TT TV TW TZ UA UG UM US UY UZ VA VC VE VG VI VN VU WF WS YE YT ZA ZM ZW
 """
 """The country codes of ISO 3166-1 alpha-2."""
-_CURRENCIES: Final = """
-    AED AFN ALL AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BOV BRL BSD BTN BWP BYN BZD CAD CDF
-    CHE CHF CHW CLF CLP CNY COP COU CRC CUC CUP CVE CZK DJF DKK DOP DZD EGP ERN ETB EUR FJD FKP GBP GEL GHS GIP GMD
-    GNF GTQ GYD HKD HNL HRK HTG HUF IDR ILS INR IQD IRR ISK JMD JOD JPY KES KGS KHR KMF KPW KRW KWD KYD KZT LAK LBP
-    LKR LRD LSL LYD MAD MDL MGA MKD MMK MNT MOP MRO MRU MUR MVR MWK MXN MXV MYR MZN NAD NGN NIO NOK NPR NZD OMR PAB
-    PEN PGK PHP PKR PLN PYG QAR RON RSD RUB RWF SAR SBD SCR SDG SEK SGD SHP SLE SLL SOS SRD SSP STD STN SVC SYP SZL
-    THB TJS TMT TND TOP TRY TTD TWD TZS UAH UGX USD USN UYI UYU UYW UZS VED VEF VES VND VUV WST XAD XAF XAG XAU XBA
-    XBB XBC XBD XCD XCG XDR XOF XPD XPF XPT XSU XTS XUA XXX YER ZAR ZMW ZWG ZWL
-"""
-"""The currency codes of ISO 4217, including those withdrawn since MiFIR began to apply.
-
-Codes for minor units, such as GBX, are not included.
-"""
 
 _Format = tuple[Callable[[str], object], str]
 """A field's format: a test of its text, and a description of the valid values."""
@@ -106,7 +94,7 @@ _TABLE: Final[dict[tuple[int, ...], _Format]] = {
         "a time to the microsecond at most, such as 2026-03-02T10:00:00Z",
     ),
     (29,): _one_of("DEAL MTCH AOTC"),
-    (31, 34, 39, 44, 45, 52): _one_of(_CURRENCIES, "a currency code of ISO 4217, such as GBP"),
+    (31, 34, 39, 44, 45, 52): _one_of(ISO_CURRENCIES, "a currency code of ISO 4217, such as GBP"),
     (32,): _one_of("INCR DECR"),
     (33,): _one_of(" ".join(NO_PRICE), "a number, PNDG or NOAP"),
     (30, 35, 38, 46): _one_of("", "a number"),

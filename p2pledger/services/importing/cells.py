@@ -49,6 +49,8 @@ _TIME: Final = re.compile(
     re.ASCII,
 )
 _NUMERIC: Final = re.compile(r"(\d\d?)([-/.]) ?(\d\d?)\2 ?(\d{4}|\d\d)", re.ASCII)
+_DOTTED: Final = re.compile(r"(?<![\d.:])\d\d?\. ?\d\d?\. ?(\d{4}|\d\d)(?!\d)", re.ASCII)
+_EMPTY: Final = re.compile(r"[-\u2013\u2014 ]*|-?0+([.,]0*)?")
 _MONTH: Final = r"(?P<month>[A-Za-zä]+)\.?"
 _DAY: Final = r"(?P<day>[0-9]{1,2})(?:st|nd|rd|th|\.)?"
 _NAMED: Final = (
@@ -94,7 +96,8 @@ class UnknownValue(ValueError):
 class Spelling:
     """The decimal separator and the order of dates of one table. Observe all its cells before reading any.
 
-    With ``has_dotted_days``, 28.12.26 has the day first. In East Asia it has the year first.
+    04.01.2027 has the day first, unless other dotted dates show otherwise. With ``has_dotted_days``, so has 28.12.26,
+    which in East Asia has the year first.
     """
 
     def __init__(self, given: Format, *, has_dotted_days: bool) -> None:
@@ -106,6 +109,7 @@ class Spelling:
         }
         self._marks = Counter[str]()
         self._orders = Counter[str]()
+        self._dotted_orders = Counter[str]()
         self._has_late_date_cell = False
         self._mark = self._order = ""
 
@@ -122,6 +126,8 @@ class Spelling:
             self._has_late_date_cell |= cell[0] == "date" and cell[1][8:10] > "12"
         elif len(readings := _moment(cell[: _MAX_DATE_LENGTH + 1])[0]) == 1 and "" not in readings:
             self._orders.update(readings.keys())
+            if _DOTTED.search(cell):
+                self._dotted_orders.update(readings.keys())
 
     def decide(self) -> None:
         """Choose the decimal separator and date order by majority. Cells in the rarer spelling will be refused."""
@@ -232,7 +238,7 @@ class Spelling:
                     "the spreadsheet converted only the ambiguous dates to date cells, so day and month may be swapped"
                 )
                 raise ValueError(f"{why}. If {text[:10]} is right, give --dates")
-        day = self._day(text, readings, note if note in _FIRST else self._order)
+        day = self._day(text, readings, note if note in _FIRST else self._order_of(text))
         zone = zone or note * (note not in _FIRST)
         if not zone or not clock:  # Midnight is how spreadsheets write a date.
             return day
@@ -249,9 +255,14 @@ class Spelling:
         except OverflowError:
             raise ValueError(f"{text} is outside the supported range of dates") from None
 
+    def _order_of(self, text: str) -> str:
+        """Return the order of a date's parts. Dates with slashes say nothing about one with dots."""
+        dotted = None if self._given.dates else _DOTTED.search(text)
+        if dotted and (self._has_dotted_days or len(dotted[1]) == 4):
+            return max(self._dotted_orders, key=self._dotted_orders.__getitem__, default="dmy")
+        return self._order
+
     def _day(self, text: str, readings: dict[str, str], order: str) -> str:
-        if not order and self._has_dotted_days and re.match(r"\d\d?\.\d\d?\.\d\d(?!\d)", text):
-            order = "dmy"
         if found := readings.get("") or readings.get(order):
             return found
         if not readings:
@@ -267,6 +278,16 @@ class Spelling:
 def text_in(cell: Cell) -> str:
     """Return a cell's value as text, whatever its type; "" for an unreadable cell."""
     return cell if isinstance(cell, str) else "" if cell[0] == "fault" else cell[1]
+
+
+def is_empty(cell: Cell) -> bool:
+    """Return whether a cell is blank, a dash or 0."""
+    return cell[:1] != ("fault",) and _EMPTY.fullmatch(unwrapped(text_in(cell))) is not None
+
+
+def is_date(text: str) -> bool:
+    """Return whether a text is a date in any order, with or without a time. Some brokers put that after a semicolon."""
+    return bool(_moment(text.partition(";")[0][: _MAX_DATE_LENGTH + 1])[0])
 
 
 def unwrapped(text: str) -> str:

@@ -1,6 +1,6 @@
 """Drafts a mapping file from a dry run. It asks only what the files leave open.
 
-It proposes an answer where the words of a header or a cell suggest one, but never for an amount, a date or an owner.
+It proposes to skip cash events, and takes its proposals for columns from ``proposals.py``.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from typing import Any, Final
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.text.toml_tables import toml_value
 from p2pledger.services.importing.columns import COLUMNS
-from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, NET_AMOUNT, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.proposals import is_named_as_charge
 from p2pledger.services.importing.report import Report, Sheet
 from p2pledger.services.importing.vocabulary import CHARGE, HEADERS, WORDS, key_of
 
@@ -43,20 +44,6 @@ _SETTINGS: Final = (
 _PER_ROW: Final = ("trade_date", "side", "quantity", "amount", "name")
 """The columns for which a draft offers no default."""
 _MAX_ASKED_CODES: Final = 3
-_FEE: Final = (
-    "(?:fees?|commissions?|costs|charges?|tax(?:es)?|levy|duty|gebuehr(?:en)?|entgelt|spesen|steuer|[费税]|佣金)"
-)
-_NO_SUM: Final = (
-    "(?!.*(?:amount|price|total|after|before|incl|excl|netof|less|plus|pretax|proceeds|value|profit|gain|cumul|ytd"
-    "|betrag|gesamt|summe|nach|inkl|[含总额价计]))"
-)
-_SEVERAL_FEES: Final = re.compile(".*(?:fees|costs|charges|gebuehren|spesen|费用|手续费)")
-_PROPOSED_COLUMNS: Final = {
-    CHARGE: re.compile(f"{_NO_SUM}.*{_FEE}"),
-    "charge_currency": re.compile(f".*{_FEE}(?:currency|ccy|waehrung|币种)"),
-    IGNORE: re.compile(".*(?:balance|saldo|余额)|(?:剩余|库存).*"),
-}
-"""Matches the lookup keys of unknown headers of trades: charges, their currency, and running balances."""
 _CASH_EVENT: Final = re.compile(
     "(?:cash)?dividend(?:s|en?)?|coupon|(?:credit|debit)?interests?|(?:custody|account|management)?fees?"
     "|(?:withholding)?tax|(?:forex|fx)(?:credit|debit)|cash(?:deposit|withdrawal)|zinsen|(?:ein|aus)zahlung"
@@ -128,7 +115,8 @@ def _is_table_open(sheet: Sheet) -> bool:
 def _has_open_charges(sheet: Sheet) -> bool:
     """Return whether a table whose rows could not be checked yet has charges, but no net amount."""
     proposed = _propose_columns(sheet)
-    has_charges = CHARGE in (*sheet.columns.values(), *proposed.values())
+    asked = (header for header, meaning in proposed.items() if meaning == UNDECIDED)
+    has_charges = CHARGE in (*sheet.columns.values(), *proposed.values()) or any(map(is_named_as_charge, asked))
     return bool(sheet.missing or proposed) and has_charges and not _has_net_amount(sheet)
 
 
@@ -138,26 +126,24 @@ def _has_net_amount(sheet: Sheet) -> bool:
 
 def _propose_columns(sheet: Sheet) -> dict[str, str]:
     """Return a proposal or ``?`` for each unknown header."""
-    patterns = _PROPOSED_COLUMNS if sheet.table == "trades" else {}
-    proposed = {
-        header: next((name for name, pattern in patterns.items() if pattern.fullmatch(key_of(header))), UNDECIDED)
-        for header, meaning in sheet.columns.items()
-        if meaning == UNDECIDED
-    }
-    if not _has_net_amount(sheet) and [*sheet.columns.values(), *proposed.values()].count(CHARGE) > 1:
-        # A mapped charge is added to a computed payment even if it is the total of the others.
-        proposed |= {header: UNDECIDED for header in proposed if _SEVERAL_FEES.fullmatch(key_of(header))}
-    return proposed
+    unknown = {header: UNDECIDED for header, meaning in sheet.columns.items() if meaning == UNDECIDED}
+    return {**unknown, **sheet.proposals}
 
 
 def _draft_columns(report: Report, format: Format, missing: Iterable[str]) -> Iterator[str]:
-    drafted = {header: meaning for sheet in report.sheets for header, meaning in _propose_columns(sheet).items()}
+    drafted: dict[str, str] = {}
+    for sheet in report.sheets:
+        for header, meaning in _propose_columns(sheet).items():  # Files that disagree leave a question.
+            drafted[header] = meaning if drafted.get(header, meaning) == meaning else UNDECIDED
     yield f'# A header or a position such as "#8", and its column, "{NET_AMOUNT}", "{CHARGE}" or "{IGNORE}".'
+    if EMPTY in drafted.values():
+        yield f'# "{EMPTY}" leaves a column out, but refuses a row in which it is neither empty nor 0.'
     tables = {"" if _is_table_open(x) else x.table for x in report.sheets if UNDECIDED in x.columns.values()}
     yield from (f"# {table}: {', '.join(names)}" for table, names in COLUMNS.items() if tables & {table, ""})
     if needed := [name for name in missing if name in _PER_ROW]:
         yield f"# Which header gives the {' and the '.join(needed)}?"
-    yield from _answers(drafted, format.columns)
+    questions_first = sorted(drafted.items(), key=lambda pair: pair[1] != UNDECIDED)
+    yield from _answers(dict(questions_first), format.columns)
 
 
 def _draft_values(report: Report, format: Format, kind: str) -> Iterator[str]:

@@ -11,10 +11,11 @@ from typing import Final, NamedTuple
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import Cell, text_in, unwrapped
 from p2pledger.services.importing.columns import COLUMNS, DESCRIPTION_COLUMNS, TABLES, VALUATION
-from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
+from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, NET_AMOUNT, UNDECIDED, Format
 from p2pledger.services.importing.vocabulary import (
     CHARGE,
     CLASSIFIER,
+    CURRENCY_CODES,
     DESCRIBES,
     FACE_OR_UNITS,
     GROSS,
@@ -60,6 +61,20 @@ _VALUATION: Final = tuple(each.name for each in VALUATION)
 _DESCRIPTION: Final = tuple(each.name for each in DESCRIPTION_COLUMNS)
 _WITHOUT_CURRENCY: Final = {"cfi": DESCRIBES, "maturity_date": DESCRIBES, "ticker": LOCAL_CODE}
 """The meanings that these columns have in a table of instruments that describes no security."""
+_OUTRANKED: Final = (
+    "reference",
+    "trade_date",
+    "settlement_date",
+    "party",
+    "counterparty",
+    "quantity",
+    "price",
+    "amount",
+)
+"""The columns for which a mapped header makes any other header descriptive.
+
+A second currency, security, side or status may contradict the first, so the user must leave it out.
+"""
 _MAX_SPLIT_LENGTH: Final = 100
 _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]+mm(dd|tt)"))
 
@@ -93,6 +108,8 @@ class Layout:
         self.names = [unwrapped(text_in(cell)) for cell in row]
         given = {header: meaning for header, meaning in format.columns.items() if meaning != UNDECIDED}
         given |= dict.fromkeys(format.ignore, IGNORE)
+        empty = [key for key, meaning in given.items() if meaning == EMPTY]
+        given |= dict.fromkeys(empty, IGNORE)
         self._by_position = {int(key[1:]) - 1: meaning for key, meaning in given.items() if _POSITION.fullmatch(key)}
         self._by_name = {key_of(key): meaning for key, meaning in given.items() if not _POSITION.fullmatch(key)}
         table, self.headings = self._choose_table()
@@ -112,6 +129,16 @@ class Layout:
         self.venues = self._find_venues()
         """The positions of the descriptive columns that give the place of trade."""
         self.unnamed = [at for at, each in enumerate(self.headings) if not self.names[at] and not each.is_mapped]
+        self.empty = sorted({at for key in empty for at in self._find_all(key)}) if self.table else []
+        """The positions of the columns that the mapping expects to be empty."""
+
+    @property
+    def fits_mapping(self) -> bool:
+        """Whether the table is evidently one for which the mapping was written."""
+        if self._format.table not in ("", self.table) or self._unmapped_header(self.table, self.headings):
+            return False
+        has_mapped_column = any(each.is_mapped and each.meaning != IGNORE for each in self.headings)
+        return has_mapped_column or bool(self._format.table and not self._read_as_other_table())
 
     @property
     def score(self) -> tuple[int, int]:
@@ -135,9 +162,39 @@ class Layout:
 
     def find(self, key: str) -> int | None:
         """Return the position of the column that a mapping names."""
+        return next(iter(self._find_all(key)), None)
+
+    def misfit(self) -> str:
+        """Return why a table should not take the mapping's defaults or scale, if it does and may be another kind."""
+        format = self._format
+        if self.fits_mapping or self.missing:
+            return ""
+        unmapped = self._unmapped_header(self.table, self.headings)
+        if self.table == format.table:
+            if not unmapped:
+                other = self._read_as_other_table()
+                return f"it may be a table of {self.table}, or of {other[0]}" if other else ""
+            if self._missing(self.table, self.headings, has_defaults=False):
+                return f"the mapping's defaults are for a table with another header than {unmapped[:60]!r}"
+        for name in format.scale if unmapped or format.table else ():
+            at = self.places.get(name)
+            if at is not None and format.scale[name] > 1 and not self.headings[at].is_mapped:
+                if not (self.headings[at].unit.power or LOTS.search(self.names[at])):
+                    return f"the mapping's scale is for a table with another header than {self.names[at][:60]!r}"
+        return ""
+
+    def _find_all(self, key: str) -> list[int]:
         if _POSITION.fullmatch(key):
-            return int(key[1:]) - 1
-        return next((at for at, name in enumerate(self.names) if key_of(name) == key_of(key)), None)
+            return [int(key[1:]) - 1]
+        return [at for at, name in enumerate(self.names) if key_of(name) == key_of(key)]
+
+    def _unmapped_header(self, table: str, headings: Sequence[Heading]) -> str:
+        """Return a header that gives a required column for which the mapping names other headers only."""
+        mapped = {"amount" if meaning == NET_AMOUNT else meaning for meaning in self._by_name.values()}
+        required = {each.name for each in TABLES.get(table, ()) if each.is_required}
+        places = _columns(table, headings) if table else {}
+        found = (at for name, at in places.items() if name in mapped & required and not headings[at].is_mapped)
+        return next((self.names[at] for at in found), "")
 
     def meanings(self) -> dict[str, str]:
         """Return the meaning of each header, as a report shows it."""
@@ -195,17 +252,15 @@ class Layout:
 
     def _choose_table(self) -> tuple[str, list[Heading]]:
         """Return the table that fits best. A mapping's table yields only to another that needs no mapping."""
-        stated = self._format.table
-        if stated:
-            for table in TABLES:
-                own = [_known_heading(table, name) if name else Heading(IGNORE) for name in self.names]
-                meanings = {each.meaning for each in own} - ({DESCRIBES} if table == "instruments" else set())
-                needed = {each.name for each in TABLES[table] if each.is_required}
-                allowed = COLUMNS[table] if table == "instruments" else _identifying(table)
-                if table != stated and needed <= meanings <= {*allowed, LOCAL_CODE, IGNORE}:
-                    if self._missing(stated, self._read(stated)) or self._by_position:
-                        return table, _resolve_choices(table, self.names, own)
-            return stated, self._read(stated)
+        if stated := self._format.table:
+            headings = self._read(stated)
+            if other := self._read_as_other_table():
+                is_template = all(each.name in self.names for each in TABLES[other[0]] if each.is_required)
+                is_mapped = any(each.is_mapped and each.meaning == "quantity" for each in headings)
+                lacks_columns = self._missing(stated, headings) or self._unmapped_header(stated, headings)
+                if lacks_columns or self._by_position or (is_template and not is_mapped):
+                    return other
+            return stated, headings
         readings = {table: self._read(table) for table in TABLES}
 
         def fit(table: str) -> tuple[bool, int, int]:
@@ -214,6 +269,17 @@ class Layout:
 
         table = max(TABLES, key=fit)
         return table, readings[table]
+
+    def _read_as_other_table(self) -> tuple[str, list[Heading]] | None:
+        """Return a table other than the mapping's of which the header has all required columns, and no others."""
+        for table in TABLES:
+            own = [_known_heading(table, name) if name else Heading(IGNORE) for name in self.names]
+            meanings = {each.meaning for each in own} - ({DESCRIBES} if table == "instruments" else set())
+            needed = {each.name for each in TABLES[table] if each.is_required}
+            allowed = COLUMNS[table] if table in ("parties", "instruments") else _identifying(table)
+            if table != self._format.table and needed <= meanings <= {*allowed, LOCAL_CODE, IGNORE}:
+                return table, _resolve_choices(table, self.names, own)
+        return None
 
     def _may_be_trades(self, as_holdings: Sequence[Heading]) -> bool:
         """Return whether a table that fits holdings has signs of trades. Ignoring a column does not remove them."""
@@ -262,15 +328,27 @@ class Layout:
             is_unused = known.meaning == "reference" and self._format.references == BY_CONTENT
             return Heading(DESCRIBES) if is_unused else known
         heading = Heading("amount" if meaning == NET_AMOUNT else meaning)
-        heading = next(filter(None, (_with_suffix(table, heading, suffix) for _, suffix in _splits(name))), heading)
+        suffixes = (suffix for _, suffix in _splits(name) if not self._is_guessed_currency(table, name, suffix))
+        heading = next(filter(None, (_with_suffix(table, heading, suffix) for suffix in suffixes)), heading)
+        if meaning == NET_AMOUNT:  # Whatever the suffix calls it.
+            heading = heading._replace(meaning="amount")
         # ``amount`` is the payment, unless the header itself says that it is gross, or leaves that open.
         may_be_gross = known.meaning in ("amount", "gross_amount") and known.notation != NET
         if meaning == NET_AMOUNT or (heading.meaning == "amount" and not may_be_gross):
             heading = heading._replace(notation=NET, is_assumed=meaning != NET_AMOUNT and known.notation != NET)
         return heading._replace(is_mapped=True)
 
-    def _missing(self, table: str, headings: Sequence[Heading]) -> list[str]:
-        format, there = self._format, {*_columns(table, headings), *self._format.defaults}
+    def _is_guessed_currency(self, table: str, name: str, suffix: str) -> bool:
+        """Return whether a mapped header ends in three capitals that are no known currency, and none is needed."""
+        if not _is_unknown_code(suffix):
+            return False
+        meanings = {*self._by_name.values(), *self._by_position.values(), *self._format.defaults}
+        meanings.update(_known_heading(table, each).meaning for each in self.names if each)
+        return "currency" in meanings or _is_last_word(name, suffix)
+
+    def _missing(self, table: str, headings: Sequence[Heading], *, has_defaults: bool = True) -> list[str]:
+        format = self._format
+        there = {*_columns(table, headings), *(format.defaults if has_defaults else ())}
         needed = [each.name for each in TABLES[table] if each.is_required]
         if table == "instruments" and not set(_columns(table, headings)).isdisjoint(_DESCRIPTION):
             needed.append("currency")
@@ -314,6 +392,10 @@ def _resolve_choices(table: str, names: Sequence[str], headings: Sequence[Headin
         headings = [
             x if x.is_mapped else x._replace(meaning=_WITHOUT_CURRENCY.get(x.meaning, x.meaning)) for x in headings
         ]
+    mapped = {each.meaning for each in headings if each.is_mapped}.intersection(_OUTRANKED)
+    headings = [
+        Heading(DESCRIBES) if x.meaning in mapped and x.is_first_choice and not x.is_mapped else x for x in headings
+    ]
     chosen = {each.meaning for each in headings if each.is_first_choice}
     has_amount, resolved = any(each.meaning == "amount" for each in headings), []
     for name, heading in zip(names, headings, strict=True):
@@ -351,9 +433,21 @@ def _known_heading(table: str, name: str) -> Heading:
     if whole and not any(key_of(stem) == key_of(name) for stem, _ in splits):
         return Heading(*whole)
     for stem, suffix in splits:
+        if _is_unknown_code(suffix) and _is_last_word(name, suffix):
+            continue
         if key_of(stem) in known and (heading := _with_suffix(table, Heading(*known[key_of(stem)]), suffix)):
             return heading
     return Heading(*whole) if whole and "%" not in name else Heading(UNDECIDED)
+
+
+def _is_unknown_code(suffix: str) -> bool:
+    """Return whether a header's suffix would be read as a currency only because it has three capitals."""
+    return unit_of(suffix) == Unit((suffix,)) and suffix.isascii() and suffix not in CURRENCY_CODES
+
+
+def _is_last_word(name: str, suffix: str) -> bool:
+    """Return whether a suffix is just the last word of a header in capitals, as in ``ACCRUED INT``."""
+    return name.isupper() and name.endswith((f" {suffix}", f"_{suffix}"))
 
 
 def _splits(name: str) -> Iterator[tuple[str, str]]:

@@ -27,6 +27,8 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 IGNORE: Final = "ignore"
+EMPTY: Final = "empty"
+"""The meaning of a column that is left out only as long as its cells are empty or 0."""
 UNDECIDED: Final = "?"
 SKIP: Final = "skip"
 NET_AMOUNT: Final = "net_amount"
@@ -115,7 +117,7 @@ class Format:
         except ValueError:
             raise InvalidInput("settle_from must be a date such as 2026-03-02", code="usage") from None
         _require("price_per", filter(None, [self.price_per]), _POWERS_OF_TEN[:4])
-        _require("columns", self.columns.values(), [*_NAMES, NET_AMOUNT, CHARGE, LOCAL_CODE, IGNORE, UNDECIDED])
+        _require("columns", self.columns.values(), [*_NAMES, NET_AMOUNT, CHARGE, LOCAL_CODE, IGNORE, EMPTY, UNDECIDED])
         _require("defaults", self.defaults, [name for name in _NAMES if name != "reference"])
         _require("values", self.values, [*dict.fromkeys(VALUES_OF.values()), "unit"])
         _require("scale", self.scale, ["quantity", "amount"])

@@ -26,6 +26,7 @@ from p2pledger.services.importing.cells import Cell, plain_reference, text_in
 from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import UNDECIDED, Format
+from p2pledger.services.importing.proposals import Proposals
 from p2pledger.services.importing.quantities import Quotation, resolve_trade
 from p2pledger.services.importing.report import Problem, Sheet
 from p2pledger.services.importing.staging import PAGE, BadCell, Progress, Staging, State
@@ -100,6 +101,7 @@ def stage(staging: Staging, files: Files, format: Format, progress: Progress) ->
     reader = _Reader(staging, format, progress)
     for path in _paths(files):
         reader.read(path)
+    reader.check_mapping()
 
 
 def _paths(files: Files) -> list[Path]:
@@ -126,6 +128,14 @@ class _Reader:
         self._staging, self._format, self._progress = staging, format, progress
         self._ignored = {key_of(name) for name in format.ignore}
         self._count = 0
+        self._has_mapped_table = False
+        self._misfits: list[tuple[int, int, str]] = []
+
+    def check_mapping(self) -> None:
+        """Refuse the tables that would borrow the settings of a mapping which is evidently another table's."""
+        for source, line, cause in self._misfits if self._has_mapped_table else ():
+            how = "Import it separately, or name its headers under [columns] if the mapping is meant for it too"
+            self._staging.problem(source, line, "", f"{cause}. {how}")
 
     def read(self, path: Path) -> None:
         source = self._staging.add_source(str(path))
@@ -233,6 +243,11 @@ class _Reader:
         self._check_titles(source, titles, layout)
         for column, cause in layout.problems():
             self._staging.problem(source, header, column, cause)
+        self._has_mapped_table |= layout.fits_mapping
+        if misfit := layout.misfit():
+            self._misfits.append((source, header, misfit))
+        proposals = Proposals(layout, self._format)
+        rows = proposals.watch(rows)
         table = TableReader(self._staging, source, layout, self._format, is_csv=not sheet.sheet)
         if not layout.missing:
             texts = [(0, sheet.sheet), *((line, " ".join(map(text_in, row)).strip()) for line, row in titles)]
@@ -250,7 +265,8 @@ class _Reader:
             table.totals,
         )
         lines = tuple(table.left_out), str(table.hidden_rows)
-        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, *found, *lines, dict(table.skipped)))
+        summary = Sheet(sheet.file, sheet.sheet, *found, *lines, dict(table.skipped), proposals.decide())
+        self._staging.sheets.append(summary)
 
     def _on_page(self) -> None:
         self._count += PAGE

@@ -112,7 +112,7 @@ class Sheet:
     ``?``. ``totals`` has the trades' amounts by currency, without cancellations; or the holdings by instrument.
     ``left_out`` names the lines that are no rows of the table, or says why the whole sheet is none.
     ``hidden_rows`` names the hidden and filtered rows that were read. ``skipped`` counts the rows that the mapping
-    leaves out, by column and value.
+    leaves out, by column and value. ``proposals`` has the meanings that a drafted mapping proposes, by header.
     """
 
     file: str
@@ -127,6 +127,7 @@ class Sheet:
     left_out: tuple[str, ...] = ()
     hidden_rows: str = ""
     skipped: Mapping[str, int] = field(default_factory=dict)
+    proposals: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

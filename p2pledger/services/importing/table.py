@@ -20,6 +20,7 @@ from p2pledger.services.importing.cells import (
     Cell,
     Spelling,
     UnknownValue,
+    is_empty,
     match_value,
     normalise_value,
     text_in,
@@ -27,7 +28,7 @@ from p2pledger.services.importing.cells import (
 )
 from p2pledger.services.importing.columns import COLUMNS, TABLES
 from p2pledger.services.importing.layout import Heading, Layout
-from p2pledger.services.importing.mapping import IGNORE, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.mapping import EMPTY, IGNORE, SKIP, UNDECIDED, Format
 from p2pledger.services.importing.rows import TERMS, RowReader
 from p2pledger.services.importing.staging import PAGE, BadCell, Staging, State
 from p2pledger.services.importing.vocabulary import (
@@ -311,6 +312,10 @@ class TableReader:
                     spelling.observe_number(cells[at])
                 for at in dates:
                     spelling.observe_date(cells[at])
+                for at in layout.empty:
+                    if not is_empty(_at(row, at)):
+                        cause = f'the mapping calls the column "{EMPTY}", but this cell is not. Name its meaning there'
+                        self._problem(line, layout.label(at)[:60], cause)
                 for at in remarks:
                     if _says_cancelled(remark := _at(row, at)) and not any(_at(row, each) for each in actions):
                         how = "Name the column as status in a mapping, or skip such rows"

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from p2pledger.primitives.text.currencies import ISO_CURRENCIES
 from p2pledger.primitives.text.saved_tables import normalise_column_name
 from p2pledger.primitives.text.typed_text import normalise_characters
 
@@ -82,7 +83,7 @@ _PRICE: Final = (
     "价格, 成交价格, 成交价, 成交均价, 净价"
 )
 _PRICE_CURRENCY: Final = "price currency, price ccy, px ccy, Kurswährung, Preiswährung, 价格币种, 报价币种"
-_INTEREST: Final = "accrued interest, accrued, Stückzinsen, 应计利息总额 | 应计利息"
+_INTEREST: Final = "accrued interest, accrued int, accrued, Stückzinsen, 应计利息总额 | 应计利息"
 _CODES: Final = "local code, ticker, symbol, SEDOL, CUSIP, WKN"
 _REMARKS: Final = (
     "#, no, nr, row, line, lfd Nr, Pos, 序号, comment, comments, remark, remarks, note, notes, narrative, description, "
@@ -173,7 +174,8 @@ HEADERS: Final = {
         exchange_rate="exchange rate, Devisenkurs, 汇率",
         price_currency=_PRICE_CURRENCY,
         amount="net amount, net amt, net consideration, net proceeds, net money, settlement amount, settle amount, "
-        "ausmachender Betrag, Nettobetrag, Abrechnungsbetrag, Endbetrag, 结算金额, 交收金额, 清算金额, 发生金额 "
+        "net cash, ausmachender Betrag, Nettobetrag, Abrechnungsbetrag, Endbetrag, "
+        "结算金额, 交收金额, 清算金额, 发生金额 "
         "| amount, amt, consideration, cash amount, total amount, Betrag, Gegenwert, 金额, 成交金额, 交易金额",
         gross_amount="gross amount, gross consideration, principal, trade money, Kurswert, Bruttobetrag",
         accrued_interest=_INTEREST,
@@ -249,6 +251,8 @@ CURRENCY_NAMES: Final = {
     "港元": "HKD",
     "日元": "JPY",
 }
+CURRENCY_CODES: Final = frozenset({*ISO_CURRENCIES.split(), *MINOR_UNITS, "CNH"} - {"ALL", "TOP"})
+"""The codes that are currencies wherever they end a header. Other words of three capitals, such as INT, may not be."""
 _SYMBOLS: Final = {
     "$": ("", "USD", "AUD", "CAD", "HKD", "MXN", "NZD", "SGD", "TWD"),
     "¥": ("", "CNY", "CNH", "JPY"),

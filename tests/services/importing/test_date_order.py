@@ -25,3 +25,21 @@ def test_a_given_date_order_overrides_the_inferred_one():
     assert read_day_first(AMBIGUOUS) == "2026-04-03"
     with pytest.raises(ValueError, match="this table has the day first"):
         read_day_first(MONTH_FIRST)
+
+
+@pytest.mark.parametrize("has_dotted_days", [True, False])
+@pytest.mark.parametrize(
+    ("given", "other", "day"),
+    [
+        ("", "06.01.2027", "2027-01-04"),
+        ("", MONTH_FIRST, "2027-01-04"),
+        ("", "01.25.2027", "2027-04-01"),
+        ("mdy", "06.01.2027", "2027-04-01"),
+    ],
+)
+def test_a_dotted_date_has_the_day_first(given, other, day, has_dotted_days):
+    spelling = Spelling(Format(dates=given), has_dotted_days=has_dotted_days)
+    spelling.observe_date(other)
+    spelling.decide()
+    read = spelling.reader(Column("trade_date", "date"))
+    assert {read(cell) for cell in ("04.01.2027", "4. 1. 2027", "Mo, 04.01.2027 09:30 Uhr")} == {day}

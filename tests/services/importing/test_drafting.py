@@ -17,12 +17,12 @@ def test_fees_balances_and_cash_events_are_proposed(desk):
     text = draft(
         desk,
         "Ref,Date,Transaction,ISIN,Qty,Price,ClearingFee,Venue Levy,Net Amount,Cash Balance,Amount after Tax",
-        f"1,{TODAY},Sell,{BOND},4,10,0.30,0.20,39.50,39.50,",
+        f"1,{TODAY},Sell,{BOND},4,10,0.30,0.20,39.50,39.50,39.80",
         f"2,{TODAY},Coupon,{BOND},96,,,,8,47.50,",
         f"3,{TODAY},Stock Dividend,{BOND},2,,,,0,47.50,",
     )
-    assert questions(text) == ['"Amount after Tax" = "?"', '"Stock Dividend" = "?"']
-    (mapping := desk.folder / "m.toml").write_text(text.replace('"?"', '"ignore"', 1).replace('"?"', '"skip"'), "utf-8")
+    assert questions(text) == ['"Stock Dividend" = "?"']
+    (mapping := desk.folder / "m.toml").write_text(text.replace('"?"', '"skip"'), "utf-8")
     report = import_market_sync(desk.folder / "statement.csv", desk.cluster.directory, format=Format.load(mapping))
     assert "1 skipped with Transaction = Coupon: row 3" in report.check().sheets[0].left_out
     assert desk.holdings(BO) == (4, 460.5)
@@ -45,4 +45,7 @@ def test_a_column_that_may_repeat_other_amounts_is_not_proposed_as_a_charge(desk
         "Ref,Date,B/S,ISIN,Qty,Gross Amount,Commission,Venue Levy,Transaction Costs,Proceeds less Tax",
         f"1,{TODAY},Sell,{BOND},4,40,0.30,0.20,0.50,39.80",
     )
-    assert [line for line in text.splitlines() if "# proposed" in line] == ['"Venue Levy" = "charge"  # proposed']
+    assert [line for line in text.splitlines() if "# proposed" in line] == [
+        '"Venue Levy" = "charge"  # proposed',
+        '"Transaction Costs" = "ignore"  # proposed',
+    ]
