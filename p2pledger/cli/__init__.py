@@ -1,6 +1,6 @@
 """The command line. ``main`` is all that this file offers; everything else is loaded when it is called.
 
-Data go to stdout, messages to stderr. Exit codes:
+Data go to stdout, messages to stderr. SIGTERM interrupts a command like Ctrl-C. Exit codes:
 
     0  done                       5  timed out
     1  a check failed             6  no node is current
@@ -34,6 +34,8 @@ def main() -> None:
         gc.set_threshold(150_000)
         gc.callbacks.append(after_first_collection)
         atexit.register(gc.freeze)
+        sigterms: list[bool] = []
+        atexit.register(lambda: _end_by_sigterm() if sigterms else None)  # It runs after the commands' own handlers.
         # While modules are loaded, an interruption could come up anywhere, and as anything: leave at once.
         is_heard = signal.getsignal(signal.SIGINT) is signal.default_int_handler
         if is_heard:
@@ -43,6 +45,7 @@ def main() -> None:
         sys.stderr = sys.stderr or os.fdopen(os.open(os.devnull, os.O_WRONLY), "w")
         from p2pledger.cli.output import show_all_letters
         from p2pledger.cli.tree import build_app
+        from p2pledger.engine.interruption import interrupt_on_sigterm
         from p2pledger.engine.system import raise_default_open_files
 
         raise_default_open_files()
@@ -50,9 +53,22 @@ def main() -> None:
         show_all_letters(sys.stdout)
         if is_heard:
             signal.signal(signal.SIGINT, signal.default_int_handler)
-        app()
+        with interrupt_on_sigterm(lambda: sigterms.append(True)):
+            app()
     except KeyboardInterrupt:  # before a command was there to say it
         sys.exit(130)
+
+
+def _end_by_sigterm() -> None:
+    """Let the parent see that SIGTERM has ended the command, although it has cleaned up as after Ctrl-C."""
+    import signal
+    import sys
+    from contextlib import suppress
+
+    with suppress(OSError, ValueError):
+        sys.stdout.flush()
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.raise_signal(signal.SIGTERM)
 
 
 if not TYPE_CHECKING:

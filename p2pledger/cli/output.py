@@ -313,7 +313,7 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
         raise error
     if isinstance(cause, KeyboardInterrupt):
         if as_json:
-            emit_error("interrupted", "interrupted by Ctrl-C")
+            emit_error("interrupted", "interrupted by Ctrl-C or SIGTERM")
         say("interrupted")
         raise SystemExit(ExitCode.INTERRUPTED) from None
     if isinstance(cause, OSError) and (cause.filename is not None or cause.errno in _DISK_ERRORS):

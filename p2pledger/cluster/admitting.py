@@ -83,8 +83,10 @@ def _write(
     path: Path, title: str, changes: Sequence[dict[str, object]], say: NoteCallback, *, replaces: bool = False
 ) -> Path:
     text = toml_lines({"title": title}) + "".join(f"\n[[change]]\n{toml_lines(change)}" for change in changes)
+    if path.exists() and path.read_bytes() == text.encode():
+        return path
     if replaces or not path.exists():  # Who joins again for newer addresses keeps the file that it has.
         write_durably(path, text.encode())
-    elif path.read_bytes() != text.encode():
+    else:
         say(f"{path} is kept, although the card asks for something else; to renew it, delete it and join again")
     return path

@@ -11,30 +11,34 @@ import json
 import os
 import re
 import shutil
+import time
 import zipfile
 import zlib
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory, mkdtemp
-from typing import IO, Final
+from tempfile import mkdtemp
+from typing import IO, Any, Final
 
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.institution import Institution, populate_empty_directory
+from p2pledger.client.access.empty_directory import populate_empty_directory
+from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.cluster.admitting import write_admission
 from p2pledger.engine import system
 from p2pledger.engine.directory.config import (
     KEY_FILE,
     NEVER_VOTED_FILE,
     SNAPSHOTS_FOLDER,
     load_config,
-    write_config,
     write_keypair,
 )
 from p2pledger.engine.directory.contacts import Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import VIEW_FILE, mark_original
+from p2pledger.engine.directory.signed_files import require_number_within
+from p2pledger.engine.interruption import defer_interruption
 from p2pledger.engine.server.reading_key import hide_retired_keys
 from p2pledger.engine.server.scrubbing import Progress
 from p2pledger.engine.server.store_copies import copy_chain
@@ -45,9 +49,11 @@ from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
 from p2pledger.engine.storage.batch_files import FILE_PATTERN, list_batch_files, read_file_parts
 from p2pledger.engine.storage.copies import copy_database, read_anchor_height, reassign_store, verify_block_log
 from p2pledger.engine.storage.damage_reports import report_damage
+from p2pledger.engine.storage.database import CHAIN, Connection, is_present
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import remove_durably, sync_directory
 from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
+from p2pledger.engine.storage.scratch import remove_abandoned_scratch, require_space, scratch_in
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -58,6 +64,9 @@ __all__ = ["back_up", "rekey", "restore"]
 
 _MANIFEST: Final = "backup.json"
 _SCHEMA: Final = "p2pledger.backup/1"
+_MAX_TIME_MS: Final = 2**47
+_REKEY_BYTES: Final = 2**20
+"""The room that a change of the node key needs."""
 _KEPT: Final = re.compile(
     r"card\.toml|genesis\.bin|network\.json|audit-exceptions\.db|messages/(settings\.toml|\w+\.db)"
     r"|nodes/[^./][^/]*/(genesis\.bin|(config|contacts|rules)\.json|network\.toml|chain\.db"
@@ -69,7 +78,8 @@ _KEPT: Final = re.compile(
 def back_up(institution: Institution, path: Path) -> int:
     """Write a backup to a new file atomically, whether or not the node is running. Return the backup's final height."""
     directory, folder = institution.directory, institution.node_folder
-    network_id, height = load_genesis(directory).network_id, 0
+    network_id, height, time_ms = load_genesis(directory).network_id, 0, time.time_ns() // 1_000_000
+    remove_abandoned_scratch(path.parent)
     if path.exists():
         raise InvalidInput(
             f"{path} exists already", hint="A backup is never overwritten: choose another file", code="exists"
@@ -77,7 +87,7 @@ def back_up(institution: Institution, path: Path) -> int:
     if not path.parent.is_dir():
         raise InvalidInput(f"{path.parent} is not a directory", code="no_directory")
     with ExitStack() as stack:
-        scratch = Path(stack.enter_context(TemporaryDirectory(prefix=f"{path.name}.partial-", dir=path.parent)))
+        scratch = stack.enter_context(scratch_in(path.parent))
         files = copy_chain(folder, scratch, stack)
         if (scratch / CHAIN_FILE).exists():
             height = verify_block_log(scratch, partial(_is_beyond_repair, folder), folder)
@@ -87,7 +97,7 @@ def back_up(institution: Institution, path: Path) -> int:
             os.fchmod(out.fileno(), 0o600)  # It holds everybody's books.
             with zipfile.ZipFile(out, "w") as archive:
                 about = {"schema": _SCHEMA, "name": folder.name, "network": network_id.hex(), "height": height}
-                archive.writestr(_MANIFEST, json.dumps(about))
+                archive.writestr(_MANIFEST, json.dumps({**about, "time_ms": time_ms}))
                 for source, file in files.items():
                     _add(archive, source.relative_to(directory), file)
                 for source in list_batch_files(folder):
@@ -161,32 +171,53 @@ def restore(
 
     Raises BadConfiguration ``bad_backup`` or DamagedStore, and then leaves the directory empty.
     """
-    with populate_empty_directory(directory):
-        try:
-            _unpack(path, directory)
-        except (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError) as error:
-            what, hint = "this file is not a backup, or is damaged", "Use another backup"
-            raise BadConfiguration(what, where=str(path), why=str(error), hint=hint, code="bad_backup") from None
-        institution = Institution.load(directory)
+    with populate_empty_directory(directory, [path, member_key]):
+        _unpack(path, directory)
+        institution = Institution.from_card_file(directory)
         institution.pin_block(institution.network())
         folder, config = institution.node_folder, load_config(institution.node_folder)
         height = verify_block_log(folder, bool) if (folder / CHAIN_FILE).exists() else 0
         if address or listen:
             host, port = host_and_port(listen or address)
             config = replace(config, address=address or config.address, listen_host=host, listen_port=port)
-            write_config(config)
+        institution.save_config(config)
         institution = replace(institution, card=replace(institution.card, address=config.address).check())
         institution.member_key_file.parent.mkdir(mode=0o700)
         if member_key is not None:
             institution.import_member_key(member_key)
-        return rekey(institution, encrypt=encrypt, token=token), height
+        institution = rekey(institution, encrypt=encrypt, token=token)
+        write_admission(institution, is_new_key=True)
+        return institution, height
+
+
+@contextmanager
+def _open_backup(path: Path) -> Iterator[tuple[zipfile.ZipFile, dict[str, Any]]]:
+    """Yield a backup and its manifest. A format error, also in the block, becomes BadConfiguration ``bad_backup``."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            with archive.open(_MANIFEST) as file:
+                manifest = parse_json(file.read(4_096))
+            if manifest["schema"] != _SCHEMA:
+                raise ValueError(f"its schema is {manifest['schema']!r}, not {_SCHEMA!r}")
+            yield archive, manifest
+    except (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError) as error:
+        what, hint = "this file is not a backup, or is damaged", "Use another backup"
+        raise BadConfiguration(what, where=str(path), why=str(error), hint=hint, code="bad_backup") from None
+
+
+def describe_backup(path: Path) -> tuple[int, int]:
+    """Return when a backup was made, in Unix milliseconds, and the bytes that it restores.
+
+    Releases up to 0.6.0 recorded only the local time of their machine, which is read in this machine's time zone.
+    """
+    with _open_backup(path) as (archive, manifest):
+        local_ms = 1_000 * int(time.mktime((*archive.getinfo(_MANIFEST).date_time, 0, 0, -1)))
+        time_ms = require_number_within(manifest.get("time_ms", local_ms), "its time", 0, _MAX_TIME_MS)
+        return time_ms, sum(entry.file_size for entry in archive.infolist())
 
 
 def _unpack(path: Path, directory: Path) -> None:
-    with zipfile.ZipFile(path) as archive:
-        with archive.open(_MANIFEST) as file:
-            if (schema := parse_json(file.read(4_096))["schema"]) != _SCHEMA:
-                raise ValueError(f"its schema is {schema!r}, not {_SCHEMA!r}")
+    with _open_backup(path) as (archive, _):
         entries = [entry for entry in archive.infolist() if entry.filename != _MANIFEST]
         if (needed := sum(entry.file_size for entry in entries)) > shutil.disk_usage(directory).free:
             what = f"the disk has no room for {needed:,} bytes"
@@ -212,7 +243,8 @@ def rekey(
     """Give a stopped node a new key, and keep its blocks. The old key and vote log move to ``retired-*/``.
 
     The new key is encrypted, generated in a ``token``, or an unused external ``key``; by default it is protected like
-    the old one. If the call is interrupted, the node cannot vote with the old key, and a second call finishes the work.
+    the old one. The old key is retired only after every check. If the process is killed, the node cannot vote with the
+    old key, and a second call finishes the work.
     """
     folder, network_id = institution.node_folder, load_genesis(institution.directory).network_id
     old_key = institution.card.node_key
@@ -221,32 +253,46 @@ def rekey(
             _require_unused(institution, key)
         elif not encrypt and token is None:
             encrypt, token = _protection_of(folder)
-        keypair = key or (token.generate_for(folder.name, "node") if token else Keypair.from_seed(os.urandom(32)))
-        passphrase = passphrase_for_new_key(folder / KEY_FILE) if encrypt else None
+        require_space(folder, _REKEY_BYTES)
+        institution.save_card()  # It must be writable.
         Contacts.rebuild(folder)
         contacts = Contacts.load(folder) or Contacts()
-        with suppress(DamagedStore, UnknownFormat):  # reassign_store reports a chain.db that it cannot use.
+        with suppress(DamagedStore, UnknownFormat):  # Only a chain.db that cannot be opened prevents a new key.
             apply_log_entries(folder, logged_entries(folder))
-        if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(VIEW_FILE)]:
-            retired = Path(mkdtemp(prefix=f"retired-{old_key[:8]}-", dir=folder))
-            for file in old:
-                file.rename(retired / file.name)
-            sync_directory(retired)
-            sync_directory(folder)
-        remove_durably(folder / NEVER_VOTED_FILE)
-        remove_durably(folder / SESSION_KEY_FILE)
-        contacts.by_key.pop(bytes.fromhex(old_key), None)
-        contacts.save(folder)
-        reassign_store(folder, network_id, keypair.public_key)
-        institution = replace(institution, card=replace(institution.card, node_key=keypair.public_key.hex()))
-        institution.save_card()
-        if encrypt or keypair.is_external:
-            KeyFile(folder.name, keypair).save(folder / KEY_FILE, passphrase)
-        else:
-            write_keypair(folder, keypair)
-        mark_original(folder)
-        hide_retired_keys(folder)
+        if is_present(folder, CHAIN):
+            with closing(Connection(folder, CHAIN)) as chain:
+                chain.check_owner(network_id, None)
+        passphrase = passphrase_for_new_key(folder / KEY_FILE) if encrypt else None
+        keypair = key or (token.generate_for(folder.name, "node") if token else Keypair.from_seed(os.urandom(32)))
+        with defer_interruption():
+            _retire_key(folder, old_key)
+            remove_durably(folder / NEVER_VOTED_FILE)
+            remove_durably(folder / SESSION_KEY_FILE)
+            contacts.by_key.pop(bytes.fromhex(old_key), None)
+            contacts.save(folder)
+            reassign_store(folder, network_id, keypair.public_key)
+            institution = replace(institution, card=replace(institution.card, node_key=keypair.public_key.hex()))
+            institution.save_card()
+            if encrypt or keypair.is_external:
+                KeyFile(folder.name, keypair).save(folder / KEY_FILE, passphrase)
+            else:
+                write_keypair(folder, keypair)
+            mark_original(folder)
+            hide_retired_keys(folder)
     return institution
+
+
+def _retire_key(folder: Path, public_key: str) -> None:
+    """Move the node key and its vote log to a new folder, or to the one that a killed run has begun to fill."""
+    if not (files := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(VIEW_FILE)]):
+        return
+    prefix = f"retired-{public_key[:8]}-"
+    begun = (path for path in folder.glob(f"{prefix}*") if not any(os.path.lexists(path / x.name) for x in files))
+    retired = next(begun, None) or Path(mkdtemp(prefix=prefix, dir=folder))
+    for file in files:
+        file.rename(retired / file.name)
+    sync_directory(retired)
+    sync_directory(folder)
 
 
 def _protection_of(folder: Path) -> tuple[bool, Pkcs11Token | None]:

@@ -74,6 +74,28 @@ def sync_data(fd: int) -> None:
         sync_file(fd)
 
 
+def allocate_file(fd: int, size_bytes: int) -> None:
+    """Grow a file to this size, and make the disk allocate all of it."""
+    if hasattr(os, "posix_fallocate"):
+        os.posix_fallocate(fd, 0, size_bytes)
+        return
+    for offset in range(os.fstat(fd).st_size, size_bytes, 2**20):
+        os.pwrite(fd, bytes(min(2**20, size_bytes - offset)), offset)
+
+
+def open_unnamed_file(directory: Path, mode: int) -> int | None:
+    """Create a file that vanishes unless ``name_file`` is called. Return None where that is not possible."""
+    if _HAS_PROC and hasattr(os, "O_TMPFILE"):
+        with suppress(OSError):
+            return os.open(directory, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, mode)
+    return None
+
+
+def name_file(fd: int, path: Path) -> None:
+    """Give a name to a file from ``open_unnamed_file``. Raises FileExistsError rather than replace a file."""
+    os.link(f"/proc/self/fd/{fd}", path, src_dir_fd=fd)  # Only with a descriptor does Python follow that link.
+
+
 def birth_time(path: Path) -> bytes:
     """Return a file's creation time; empty if the system keeps none that distinguishes the file from its copies.
 

@@ -20,8 +20,8 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 LAYERS = {
     "": "_compat _reference < _core < core < primitives < engine < market < client < cluster < oversight"
     " < services < lab < sync validation < aio gossip pytest_plugin < replication < cli < __main__",
-    "engine": "forking system < ledger consensus storage signers < application < node < network < directory rpc"
-    " < gossip server",
+    "engine": "forking interruption system < ledger consensus storage signers < application < node < network"
+    " < directory rpc < gossip server",
     "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
     " < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential replica < access",

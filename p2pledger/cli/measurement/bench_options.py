@@ -135,7 +135,7 @@ def warn_if_busy() -> str:
 
 
 def benchmark_command(function: Callable[..., None]) -> Callable[..., None]:
-    """Wrap a benchmark as ``command`` does. SIGTERM ends it like Ctrl-C."""
+    """Wrap a benchmark as ``command`` does. After SIGTERM it exits with 130, as after Ctrl-C."""
     return interrupt_on_sigterm()(command(function))
 
 

@@ -37,6 +37,9 @@ from p2pledger.primitives.text.saved_text import parse_json_file
 __all__ = ["CARD_FILE", "ClusterState", "NodeState", "ProcessIdentity", "is_cluster", "is_institution", "usage_of"]
 
 CARD_FILE: Final = "card.toml"
+CONFIG_COPY_FILE: Final = "config-copy.json"
+UNFINISHED_FILE: Final = ".unfinished"
+"""The file that marks an institution's directory while it is being created (``empty_directory.py``)."""
 STATE_FILE: Final = "cluster.json"
 STATE_SCHEMA: Final = "p2pledger.cluster/1"
 _CLUSTER_FILES: Final = frozenset(
@@ -207,12 +210,12 @@ def clocks_ahead_ms(directory: Path) -> int:
 
 def is_cluster(directory: Path) -> bool:
     """Return whether a cluster was made in this directory."""
-    return (directory / "genesis.bin").is_file()
+    return (directory / "genesis.bin").is_file() and not (directory / UNFINISHED_FILE).exists()
 
 
 def is_institution(directory: Path) -> bool:
     """Return whether this is the directory of one institution (``institution.py``)."""
-    return (directory / CARD_FILE).is_file()
+    return (directory / CARD_FILE).is_file() and not (directory / UNFINISHED_FILE).exists()
 
 
 def require_not_institution(directory: Path) -> None:

@@ -3,6 +3,7 @@
 card.toml        its name, roles, public keys and address
 keys/NAME.json   its member key, which signs transactions and votes on proposals
 nodes/NAME/      its node: node key, config.json, store and log
+config-copy.json   a copy of its node's config.json, for 'node recover'; each start renews it
 network.json     the network file by which it joined
 contacts.json    the validators that its commands have discovered, if it has no node
 genesis.bin      the genesis from that file
@@ -12,7 +13,6 @@ admission.toml   the proposal to admit it, which a member submits; only if it ne
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -23,10 +23,12 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
 from p2pledger.client.access.consortium import load_genesis, node_directory
-from p2pledger.client.access.directory import CARD_FILE, is_cluster, is_institution
+from p2pledger.client.access.directory import CARD_FILE, CONFIG_COPY_FILE, UNFINISHED_FILE, is_cluster, is_institution
+from p2pledger.client.access.empty_directory import populate_empty_directory as populate_empty_directory
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.engine.directory.config import (
+    CONFIG_FILE,
     GENESIS_FILE,
     KEY_FILE,
     NEVER_VOTED_FILE,
@@ -106,7 +108,7 @@ class Institution:
             folder, card.name, *host_and_port(listen or card.address or _DEFAULT_LISTEN_ADDRESS), **settings
         )
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
-        with populate_empty_directory(directory):
+        with populate_empty_directory(directory, [member_key]):
             if (member_token := member_token or token) and card.is_member and not member_key:
                 member = KeyFile(card.name, member_token.generate_for(card.name, "member"))
                 card = replace(card, member_key=member.keypair.public_key.hex())
@@ -130,7 +132,7 @@ class Institution:
                     write_keypair(folder, node)
                 write_durably(folder / NEVER_VOTED_FILE, b"")
                 mark_original(folder)
-                write_config(config)
+                made.save_config(config)
             made.save_card()
         return made
 
@@ -139,16 +141,34 @@ class Institution:
         """Load an institution's directory. Raises BadConfiguration ``no_institution`` if it is not one."""
         if not is_institution(directory):
             hint = "Name its directory with --directory, or make one with: p2pledger node init"
-            if is_cluster(directory):
+            if (directory / UNFINISHED_FILE).exists():
+                hint = "A 'node init' or 'node restore' has not finished here. If it was interrupted, repeat it"
+            elif is_cluster(directory):
                 hint = f"This is a local cluster. See its nodes with: p2pledger cluster ps --directory {directory}"
             raise BadConfiguration(
                 "there is no institution here", where=str(directory), hint=hint, code="no_institution"
             )
+        return cls.from_card_file(directory)
+
+    @classmethod
+    def from_card_file(cls, directory: Path) -> Institution:
+        """Like ``load``, but also for a directory that is still being written."""
         path = directory / CARD_FILE
         return cls(directory, parse_cards(read_toml(path, "card"), str(path))[0])
 
     def save_card(self) -> None:
         write_durably(self.directory / CARD_FILE, self.card.toml().encode())
+
+    def save_config(self, config: ServerConfig) -> None:
+        """Write the node's settings, and their copy."""
+        write_config(config)
+        self.copy_config()
+
+    def copy_config(self) -> None:
+        """Copy the node's ``config.json`` to the files that its operator keeps for a recovery."""
+        data, copy = (self.node_folder / CONFIG_FILE).read_bytes(), self.directory / CONFIG_COPY_FILE
+        if not copy.exists() or copy.read_bytes() != data:
+            write_durably(copy, data)
 
     @property
     def node_folder(self) -> Path:
@@ -287,7 +307,7 @@ class Institution:
                 seeds = () if has_seat else tuple((one.host, one.port) for one in network.nodes)
                 config = replace(config, seeds=seeds)
             with self.lock_node_directory():
-                write_config(config)
+                self.save_config(config)
                 Contacts.of(network.nodes, network.height).save(self.node_folder)
                 write_durably(self.node_folder / GENESIS_FILE, genesis.encode())
         for seat in genesis.validators:
@@ -299,30 +319,6 @@ class Institution:
         self.pin_block(network)
         write_durably(self.directory / NETWORK_JSON, network.encode())
         write_durably(self.directory / GENESIS_FILE, genesis.encode())  # Last: with it the directory has everything.
-
-
-@contextmanager
-def populate_empty_directory(directory: Path) -> Iterator[None]:
-    """Require a new or empty directory for a ``with`` block, and empty it again if the block raises."""
-
-    def contents() -> list[Path]:
-        return sorted(path for path in directory.iterdir() if path.name != "lost+found")
-
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if found := contents():
-        raise InvalidInput(
-            "the directory is not empty",
-            where=str(directory),
-            why=f"found {', '.join(path.name for path in found[:3])}",
-            hint="Keys are never overwritten: choose a new directory",
-            code="foreign_directory",
-        )
-    try:
-        yield
-    except BaseException:
-        for path in contents():
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
-        raise
 
 
 def stored_nodes(directory: Path) -> dict[str, Validator]:

@@ -14,6 +14,7 @@ from urllib.parse import quote
 
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import is_marked_original, mark_original
+from p2pledger.engine.interruption import defer_interruption
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA, load_protected_key, protected_fields
 from p2pledger.engine.signers.retired import current_path
 from p2pledger.engine.storage.files import read_bounded, write_durably
@@ -44,9 +45,11 @@ class KeyFile:
         """Rewrite a key file atomically. ``ask`` returns the new passphrase, or None to decrypt the key."""
         there = cls.load(path)
         was_original = path.name == KEY_FILE and is_marked_original(path.parent)
-        cls(there.name, Keypair.from_seed(there.keypair.seed))._write(path, ask(), fresh=False)
-        if was_original:  # The new file must not make the node take its directory for a copy.
-            mark_original(path.parent)
+        plain, passphrase = cls(there.name, Keypair.from_seed(there.keypair.seed)), ask()
+        with defer_interruption():
+            plain._write(path, passphrase, fresh=False)
+            if was_original:  # The new file must not make the node take its directory for a copy.
+                mark_original(path.parent)
         return cls.load(path)
 
     def _write(self, path: Path, passphrase: str | None, *, fresh: bool) -> None:

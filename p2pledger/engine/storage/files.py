@@ -67,9 +67,18 @@ def sync_directory(directory: Path) -> None:
 def write_durably(path: Path, data: bytes, *, mode: int = 0o644, fresh: bool = False) -> None:
     """Replace a file atomically. It returns once the file would survive a power cut.
 
-    ``mode`` is as in open(2), so the umask applies. With ``fresh`` it raises FileExistsError if the file exists, and a
-    power cut during the call may leave a partial file. After an OSError nothing has changed.
+    ``mode`` is as in open(2), so the umask applies. With ``fresh`` it raises FileExistsError if the file exists; on a
+    file system without unnamed files, a crash may then leave a partial file. After an OSError nothing has changed.
     """
+    if fresh and (unnamed := system.open_unnamed_file(path.parent, mode)) is not None:
+        with os.fdopen(unnamed, "wb") as file:
+            file.write(data)
+            file.flush()
+            system.sync_file(unnamed)
+            system.name_file(unnamed, path)
+            system.sync_file(unnamed)  # Its link count has changed.
+        sync_directory(path.parent)
+        return
     written = path if fresh else path.with_name(f"{path.name}.partial")
     if not fresh:
         written.unlink(missing_ok=True)  # One that was left behind keeps its own mode.

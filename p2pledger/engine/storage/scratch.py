@@ -12,14 +12,17 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine.interruption import defer_interruption
 from p2pledger.engine.storage.batch_files import FILE_PREFIX
 
 SCRATCH_PREFIX: Final = ".p2pledger-scratch-"
 SCRATCH_HINT: Final = "Make room on the disk, or set TMPDIR to a disk with room"
+_LOCK_FILE: Final = ".in-use"
+"""Its owner locks this file. The lock of a directory would not reach other machines on a network mount."""
 
 
 def total_bytes(paths: Iterable[Path]) -> int:
@@ -61,24 +64,49 @@ def choose_scratch_parent(data: Path | None, needed_bytes: int) -> Path:
 @contextmanager
 def scratch_directory(data: Path, needed_bytes: int) -> Iterator[Path]:
     """Yield a private directory with room for this many bytes, and delete it afterwards. Raises OSError."""
-    remove_abandoned_scratch(data)
-    parent = choose_scratch_parent(data, needed_bytes)
-    with tempfile.TemporaryDirectory(prefix=SCRATCH_PREFIX, dir=parent) as name, _locked(Path(name)):
-        yield Path(name)
+    remove_abandoned_scratch(data)  # It may hold the room that is needed.
+    with scratch_in(choose_scratch_parent(data, needed_bytes)) as path:
+        yield path
+
+
+@contextmanager
+def scratch_in(parent: Path) -> Iterator[Path]:
+    """Yield a private directory in ``parent``, and delete it afterwards, with those of killed processes."""
+    remove_abandoned_scratch(parent)
+    with ExitStack() as stack:
+        while True:
+            with defer_interruption():
+                path = Path(tempfile.mkdtemp(prefix=SCRATCH_PREFIX, dir=parent))
+                stack.callback(_remove, path)
+            try:
+                stack.enter_context(_locked(path))
+            except (BlockingIOError, FileNotFoundError):  # Another process has taken it for abandoned.
+                continue
+            except OSError as error:
+                if error.errno != errno.ENOLCK:  # On a network mount without locks, nobody deletes it either.
+                    raise
+            if (path / _LOCK_FILE).exists():
+                break
+        yield path
 
 
 def remove_abandoned_scratch(data: Path) -> None:
     """Delete the scratch directories of killed processes."""
     for path in data.glob(f"{SCRATCH_PREFIX}*"):
         with suppress(OSError):
-            if any(path.iterdir()):  # The owner of an empty one may be about to lock it.
+            if not path.is_symlink() and path.stat().st_uid == os.geteuid():
                 with _locked(path):
-                    shutil.rmtree(path)
+                    _remove(path)
+
+
+def _remove(path: Path) -> None:
+    with defer_interruption():
+        shutil.rmtree(path, ignore_errors=True)
 
 
 @contextmanager
 def _locked(directory: Path) -> Iterator[None]:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+    descriptor = os.open(directory / _LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield

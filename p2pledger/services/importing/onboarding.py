@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import gettempdir
 from typing import Final
 
 import trio
@@ -17,6 +17,7 @@ import trio
 from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.engine.storage.scratch import scratch_in
 from p2pledger.market.conditions.claims import Claim, Trusted, topic_key
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.groups import DIRECT_PARENT, LEI_FLAGGED, ULTIMATE_PARENT, ultimate_parent
@@ -222,8 +223,8 @@ def _admissible(found: Extract, lei: str, accept_lapsed: bool) -> Entity:
 
 
 async def _register(rows: Sequence[Sequence[str]], directory: Path, dry_run: bool, node: str) -> None:
-    with TemporaryDirectory() as folder:
-        path = Path(folder) / "parties.csv"
+    with scratch_in(Path(gettempdir())) as folder:
+        path = folder / "parties.csv"
         with path.open("w", encoding="utf-8", newline="") as file:
             file.writelines(csv_lines(("name", "roles", "country", "lei", "sponsor", "public_key"), rows))
         report = await import_market([path], directory, dry_run=dry_run, node=node)
