@@ -249,8 +249,8 @@ def sign(plan: Plan, directory: Path, keypairs: Sequence[Keypair], out: Path, *,
             hint="If all members have given that one up and nobody has accepted it, add --replace",
             code="already_signed",
         )
-    write_durably(marker, plan.genesis_hash + plan.new_hash)
     approvals = {keypair.public_key: keypair.sign(plan.restart.message) for keypair in keypairs}
+    write_durably(marker, plan.genesis_hash + plan.new_hash)
     write_proposal(out, {"schema": _SIGNATURE_SCHEMA, "approvals": approvals_text(approvals.items())}, fresh=True)
 
 

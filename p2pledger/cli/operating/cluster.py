@@ -528,7 +528,6 @@ def down(
     as_json: JsonOption = False,
 ) -> None:
     """Stop all nodes cleanly, including those left by a crashed run."""
-    import shutil
     import time
 
     import trio
@@ -536,10 +535,13 @@ def down(
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.control import request
     from p2pledger.client.access.directory import ClusterState, require_not_institution
+    from p2pledger.cluster.purging import purge_cluster, require_cluster_layout
     from p2pledger.primitives.errors import P2PLedgerError
 
     load_genesis(directory)
     require_not_institution(directory)
+    if purge:
+        require_cluster_layout(directory)
     state = ClusterState.load(directory)
     ended: list[str] = []
     if state is not None:
@@ -564,7 +566,7 @@ def down(
                 )
             time.sleep(0.05)
     if purge:
-        shutil.rmtree(directory)
+        purge_cluster(directory)
     if as_json:
         emit("p2pledger.cluster.down/1", {"directory": str(directory), "ended": ended, "purged": purge})
     else:

@@ -217,12 +217,20 @@ def accept(
 
 
 def _require_new(path: Path) -> None:
+    """Check that a new file can be written, before the step that cannot be undone."""
+    from tempfile import TemporaryFile
+
     from p2pledger.primitives.errors import InvalidInput
 
     if path.exists():
         raise InvalidInput(f"{path} exists already", hint="Choose another file", code="exists")
     if not path.parent.is_dir():
         raise InvalidInput(f"{path.parent} is not a directory", code="no_directory")
+    try:
+        with TemporaryFile(dir=path.parent, buffering=0) as probe:
+            probe.write(bytes(4_096))
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path)) from None
 
 
 def _hash(text: str, directory: Path) -> bytes | None:
