@@ -23,8 +23,12 @@ _MIB = 1_048_576
 def show(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
     """Show the heights that each node keeps, and its disk use. The nodes may be running."""
     from p2pledger.engine.server.disk_usage import usage_of
+    from p2pledger.engine.storage.reserve import using_reserve
 
-    found = [usage_of(folder) for folder in _folders(directory).values()]
+    found = []
+    for folder in _folders(directory).values():
+        with using_reserve(folder):  # SQLite creates files even to read.
+            found.append(usage_of(folder))
     if as_json:
         from dataclasses import asdict
 
@@ -53,25 +57,31 @@ def prune(
 ) -> None:
     """Delete the old blocks of a stopped node, once. They can be recovered only from an archive node.
 
+    On a full disk it works in the space that an institution's node has reserved.
+
     \b
     Example: p2pledger node storage prune VENUE-A --keep 100000
     """
     from p2pledger.engine.server.disk_usage import usage_of
     from p2pledger.engine.server.pruning import prune_directory
     from p2pledger.engine.storage.holds import lowest_hold
+    from p2pledger.engine.storage.reserve import share_reserve, using_reserve
     from p2pledger.primitives.names import suggest_name
 
     folders = _folders(directory)
     if node not in folders:
         raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, list(folders)), code="unknown_node")
-    before = usage_of(folders[node])
     try:
-        blocks = prune_directory(folders[node], keep) if before.final_height else 0
+        with using_reserve(folders[node]):
+            before = usage_of(folders[node])
+            blocks = prune_directory(folders[node], keep) if before.final_height else 0
+            after = usage_of(folders[node])
     except P2PLedgerError as error:
         if error.code == "directory_in_use":
             error.hint = "Stop the node first. With keep_blocks in its config.json it prunes while it runs"
         raise
-    after = usage_of(folders[node])
+    if blocks:
+        share_reserve(folders[node])
     freed = max(0, sum(before.bytes.values()) - sum(after.bytes.values()))
     if as_json:
         values = {"node": node, "blocks": blocks, "freed_bytes": freed, "first_height": after.first_height}
@@ -107,6 +117,7 @@ def prune_index(
     Example: p2pledger node storage prune-index VENUE-A --keep-days 400
     """
     from p2pledger.engine.storage.holds import lowest_hold
+    from p2pledger.engine.storage.reserve import using_reserve
     from p2pledger.market.index import pruning
     from p2pledger.primitives.names import suggest_name
 
@@ -114,7 +125,8 @@ def prune_index(
     if node not in folders:
         raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, list(folders)), code="unknown_node")
     try:
-        base, freed = pruning.prune_index(folders[node], keep_days)
+        with using_reserve(folders[node]):
+            base, freed = pruning.prune_index(folders[node], keep_days)
     except P2PLedgerError as error:
         if error.code == "directory_in_use":
             error.hint = "Stop the node first. With index_keep_days in its config.json it prunes while it runs"

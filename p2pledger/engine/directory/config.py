@@ -20,6 +20,7 @@ damaged-N/    damaged files that the node has replaced, and keeps
 chain.db-batches-*    the batches of a busy node; chain.db refers to them, so copy and move chain.db* only together
 chain.db-rebuild, damage_report    ask the node to rebuild chain.db at its next start, or to check a block
 chain.db-rescued    a chain.db that was deleted while the node ran, until it is put back
+reserve    disk space that is kept for pruning; only in an institution's node
 state/    the pages and the checkpoint of the state; the node can rebuild them
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      created by the node
 """
@@ -311,9 +312,9 @@ def write_config(config: ServerConfig) -> None:
         write_durably(path, data)
 
 
-def load_config(directory: Path) -> ServerConfig:
-    """Read config.json. Raises BadConfiguration naming a missing, unknown or invalid setting."""
-    path = directory / CONFIG_FILE
+def load_config(directory: Path, *, path: Path | None = None) -> ServerConfig:
+    """Read config.json, or its copy at ``path``. Raises BadConfiguration naming a missing, unknown or bad setting."""
+    path = path or directory / CONFIG_FILE
     values = _load_json(path, "configuration of a node")
     values.setdefault("schema", "")
     if values.pop("schema") != _SCHEMA:

@@ -9,6 +9,7 @@ from pathlib import Path
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.engine.storage.batch_files import FILE_PREFIX
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
+from p2pledger.engine.storage.reserve import RESERVE_FILE
 from p2pledger.engine.storage.scratch import SCRATCH_PREFIX
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import CHAIN_FILE
@@ -48,7 +49,7 @@ def usage_of(directory: Path) -> DiskUsage:
 def bytes_on_disk(directory: Path) -> dict[str, int]:
     """Return the allocated bytes of each file or folder. A database's figure includes its logs and batch files."""
     sizes: Counter[str] = Counter()
-    entries = [entry for entry in directory.glob("*") if not entry.name.startswith(SCRATCH_PREFIX)]
+    entries = [entry for entry in directory.glob("*") if not entry.name.startswith((SCRATCH_PREFIX, RESERVE_FILE))]
     nested = [path for entry in entries if not entry.is_symlink() for path in entry.rglob("*")]
     for path in sorted(entries + nested):
         name = path.relative_to(directory).parts[0].removesuffix("-wal").removesuffix("-shm").removesuffix("-records")

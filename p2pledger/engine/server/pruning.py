@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -30,14 +31,17 @@ from p2pledger.engine.node.engines import PAST_BLOCKS
 from p2pledger.engine.server.anchor import check_blocks, final_block, scan_stored_batch, verify_snapshot
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.pacing import Pacer
+from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.damaged_rows import is_structural, request_rebuild
 from p2pledger.engine.storage.database import translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.file_pruning import delete_unused_files
 from p2pledger.engine.storage.holds import lowest_hold
+from p2pledger.engine.storage.reserve import fill_reserve, is_disk_short, reserved_bytes, using_reserve
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
+from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import ValidatorProofRecord
@@ -226,6 +230,18 @@ def prune_directory(directory: Path, keep_blocks: int) -> int:
                 delete_unused_files(store)
             store.allow_shrinking()
     return blocks
+
+
+def prepare_disk(config: ServerConfig, journal: Journal) -> None:
+    """Before a start: prune with the help of the reserve if the disk is nearly full, and fill the reserve."""
+    directory = config.directory
+    if config.keep_blocks and reserved_bytes(directory) and is_disk_short(directory) and not stop_in_force(directory):
+        # The start itself reports a store that cannot be opened or pruned, or repairs it.
+        with suppress(P2PLedgerError, OSError), using_reserve(directory):
+            if (directory / VOTES_FILE).exists() and (directory / CHAIN_FILE).exists():
+                if blocks := prune_directory(directory, config.keep_blocks):
+                    journal.write("info", "pruned", (("blocks", blocks),))
+    fill_reserve(directory)
 
 
 async def run_in_background(work: Callable[[], int | None], store: Store, journal: Journal) -> None:

@@ -19,7 +19,7 @@ from p2pledger.engine.directory.config import (
     LOG_FILE,
     ServerConfig,
 )
-from p2pledger.engine.directory.contacts import Contacts
+from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts
 from p2pledger.engine.network.transport.opening import LogLine
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.clock import Clock
@@ -27,6 +27,7 @@ from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.monitoring import Probe
 from p2pledger.engine.server.node_server import NodeServer
 from p2pledger.engine.server.opening import open_node
+from p2pledger.engine.server.pruning import prepare_disk
 from p2pledger.engine.server.running import MakePeer, RunningServer, Stats
 from p2pledger.engine.server.running import PeerInterface as PeerInterface
 from p2pledger.engine.server.safety_stop import (
@@ -85,6 +86,8 @@ async def serve(
         async with AsyncExitStack() as stack:
             if config.metrics:  # First, since a rebuild or a replay may be long, and the node is alive meanwhile.
                 await _open_probe(config, probe, stack)
+            if (config.directory / CONTACTS_FILE).exists():  # The nodes of a local cluster keep no reserve.
+                await trio.to_thread.run_sync(prepare_disk, config, journal)
             node = await stack.enter_async_context(opening)
             stack.callback(probe.stop)
             # From here on the contacts change, and the operator's services choose whom to dial.

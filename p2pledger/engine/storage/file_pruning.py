@@ -49,7 +49,9 @@ def delete_unused_files(store: Store, pause: Callable[[], None] = lambda: None) 
         for location, _ in _located_rows(chain, pause):
             used_bytes[location.file] += location.size_bytes
         unused = {path.name for path in paths if _SPARSE_DIVISOR * used_bytes[path.name] <= total_bytes([path])}
-        if unused & used_bytes.keys():
+        if empty := unused - used_bytes.keys():  # First, since moving batches needs room.
+            _delete(store, sorted(empty))
+        if unused := unused - empty:
             _move_into_rows(store, (row for at, row in _located_rows(chain, pause) if at.file in unused))
             unused -= {location.file for location, _ in _located_rows(chain, pause)}
         if unused:

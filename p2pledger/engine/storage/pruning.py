@@ -17,6 +17,7 @@ from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.database import FORMAT_VERSION, PRUNED_FORMAT, Connection
+from p2pledger.engine.storage.scratch import missing_mib
 from p2pledger.engine.storage.tables import (
     BATCHES,
     BLOCKS,
@@ -139,9 +140,17 @@ def _shrink(file: Connection) -> None:
             file.rows("PRAGMA incremental_vacuum(1)")
 
 
+def _used_bytes(file: Connection) -> int:
+    pages = file.rows("PRAGMA page_count")[0][0] - file.rows("PRAGMA freelist_count")[0][0]
+    return int(pages * file.rows("PRAGMA page_size")[0][0])
+
+
 def allow_shrinking(file: Connection) -> None:
-    """Rewrite a file once, in one transaction, so that it can give pages back. Nobody else may use it meanwhile."""
-    if not _can_shrink(file):
+    """Rewrite a file once, in one transaction, so that it can give pages back. Nobody else may use it meanwhile.
+
+    Without room for that, the file keeps its free pages for new rows, and a later call rewrites it.
+    """
+    if not _can_shrink(file) and not missing_mib(file.path.parent, 2 * _used_bytes(file)):
         file.run(f"PRAGMA auto_vacuum = {_INCREMENTAL_VACUUM}")
         file.run("VACUUM")
     file.truncate_wal()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_genesis
+from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.holds import Hold, lowest_hold
 from p2pledger.market.index.reader import INDEX_FILE, unfit
 from p2pledger.market.index.store import Index
@@ -44,5 +45,6 @@ def prune_index(directory: Path, keep_days: int) -> tuple[int, int]:
         size = index.size_bytes
         while prune_step(index, directory, keep_days):
             pass
-        index.shrink()
+        with suppress(StorageFailed):  # Without room to rewrite the file, new history reuses its free pages.
+            index.shrink()
         return index.base, max(0, size - index.size_bytes)
