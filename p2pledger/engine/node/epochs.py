@@ -54,6 +54,15 @@ class Epochs:
         newest = self._validator_rows(version)[-1][0]
         return not self.has_single_epoch and int.from_bytes(newest, "big") > epoch
 
+    def first_set_without(self, version: core.Version, epoch: int, key: bytes) -> Validators | None:
+        """Return the first validator set after this epoch that is fixed already, and lacks a key."""
+        for at, data in () if self.has_single_epoch else self._validator_rows(version):
+            if (first := int.from_bytes(at, "big")) > epoch:
+                validators = ValidatorsRow.decode(data).validators(first)
+                if validators.signer_index(key) is None:
+                    return validators
+        return None
+
     def has_seat(self, version: core.Version, epoch: int, key: bytes) -> bool:
         """Return whether a key is a validator's in this epoch, the previous one, or a later one whose set is fixed."""
         if self.has_single_epoch:

@@ -91,6 +91,8 @@ class Health:
     connected: tuple[PeerHealth, ...] = ()
     latencies: tuple[StageLatency, ...] = ()
     performance: tuple[PeerPerformance, ...] = ()
+    seat_notice: str = ""
+    """A message if the ledger has fixed the end of this validator's seat."""
 
     @property
     def is_healthy(self) -> bool:

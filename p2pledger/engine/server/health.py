@@ -14,6 +14,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.read_only import ReadOnlyPeer
+from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.rpc.health import HEALTHY_STATES as HEALTHY_STATES
 from p2pledger.engine.rpc.health import SIGNER_UNAVAILABLE, STATES, Health, PeerHealth, PeerPerformance, StageLatency
 from p2pledger.engine.server.heartbeat import Heartbeat, SilentPeers
@@ -96,9 +97,10 @@ class Monitor:
             state, sentence = ("observing", away) if state == "voting" else (state, f"{sentence}; {away}")
         skew_ms, ahead_ms = peer.reports.skew_ms(), self._ledger_ahead_ms()
         clock_problem = _clock_problem(skew_ms or 0, ahead_ms, node.parameters.max_drift_ms)
+        seat_notice = self._seat_notice()
         return Health(
             state,
-            f"{sentence}; {clock_problem}" if clock_problem else sentence,
+            "; ".join(filter(None, (sentence, seat_notice, clock_problem))),
             height=node.final_height,
             network_height=network_height,
             state_root=node.final_outcome.state_root.hex(),
@@ -115,7 +117,20 @@ class Monitor:
             connected=self._connected_peers(),
             latencies=self._latencies(),
             performance=self._peer_performance(state),
+            seat_notice=seat_notice,
         )
+
+    def _seat_notice(self) -> str:
+        node, epochs = self._peer.node, Epochs(self._peer.genesis)
+        key, present = node.keypair.public_key, node.validators
+        if present.signer_index(key) is None:
+            return ""
+        if (later := epochs.first_set_without(node.final_version, present.epoch, key)) is None:
+            return ""
+        notice = f"its seat ends after height {epochs.last_height(later.epoch - 1):,}"
+        name = next(seat.name for seat in present.members if seat.key == key)
+        successor = next((seat.key for seat in later.members if seat.name == name), None)
+        return notice if successor is None else f"{notice}, and passes to the node key {successor.hex()}"
 
     def _ledger_ahead_ms(self) -> int:
         return max(0, self._peer.node.final_block.header.time_ms - self._peer.unix_ms)

@@ -112,7 +112,7 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
         scrubbed, kinds = sample.scrubbed, [damage.kind for damage in sample.scrubbed.findings]
         damaged = {label_set(kind=kind): kinds.count(kind) for kind in DAMAGE_KINDS}
         add("damaged", "Damage on its disk that it could not repair; 64 at most.", damaged)
-        add("repaired_total", "Damage on its disk that it has repaired.", scrubbed.repaired)
+        add("repaired_total", "Damage on its disk that it has repaired since its start.", scrubbed.repaired)
         first = min((one.height for one in scrubbed.findings if one.kind in ("block", "snapshot")), default=0)
         add("first_damaged_height", "Lowest height of the damaged blocks and snapshots, or 0.", first)
         add("scrub_height", "Next block of the check for damage; 0 between passes.", scrubbed.next_height)

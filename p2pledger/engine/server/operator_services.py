@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Final
 
@@ -157,7 +157,7 @@ class OperatorServices:
     def _collect_metrics(self, server: RunningServer, metrics: Metrics) -> None:
         from p2pledger.engine.server.metrics import Sample, add_sample  # Other nodes start sooner without HTTP.
 
-        node = self._peer.node
+        node, scrubbed = self._peer.node, self._scrubber.progress
         sample = Sample(
             self._monitor.health(),
             self._peer.status(),
@@ -169,7 +169,7 @@ class OperatorServices:
             node.application.has_parked_tasks(node.final_version),
             tuple(table_sizes(node.final_version)),
             attendance=self._attendance(),
-            scrubbed=self._scrubber.progress,
+            scrubbed=replace(scrubbed, repaired=scrubbed.repaired - self._scrubber.repaired_before),
             index_height=self._index_height,
             export_height=self._export_height,
             row_names=node.application.row_names,
@@ -204,7 +204,7 @@ class OperatorServices:
             self._index_height, self._export_height = await trio.to_thread.run_sync(read_heights)
 
     async def _log_health_changes(self) -> None:
-        last, skipped = "", set[str]()
+        last, skipped, seat_notice = "", set[str](), ""
         while True:
             health = self._monitor.health()
             for peer in health.performance:
@@ -213,6 +213,9 @@ class OperatorServices:
                 elif peer.key in skipped and not peer.skipped_as:
                     self._journal.write("info", "leader_restored", (("name", peer.name),))
             skipped = {peer.key for peer in health.performance if peer.skipped_as}
+            if health.seat_notice not in ("", seat_notice):
+                self._journal.write("warning", "seat_ending", (("sentence", health.seat_notice),))
+            seat_notice = health.seat_notice
             if health.sentence != last:
                 last = health.sentence
                 fields = (("state", health.state), ("sentence", last), ("height", health.height))

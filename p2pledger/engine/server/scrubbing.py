@@ -166,6 +166,8 @@ class Scrubber:
         self._replace_snapshot = replace_snapshot
         self.repairer = None if sources is None else Repairer(genesis, store, sources, trio.from_thread.check_cancelled)
         self.progress = self._saved = Progress.load(store.directory)
+        self.repaired_before = self.progress.repaired
+        """The repairs of earlier runs. Metrics leave them out, since a counter begins at 0 in each process."""
         if store.is_rebuilt:
             self.progress = replace(self.progress, next_height=0)
         self._has_lost_files = False

@@ -40,6 +40,10 @@ _KEPT_ADVICE: Final = "they may hold the last copy of something: 'p2pledger docs
 _RETIRED_ADVICE: Final = "stolen ones can forge a past for newcomers: 'p2pledger docs trust' says when to destroy them"
 _STATES_ADVICE: Final = "'p2pledger docs monitoring' explains the states"
 _SIGNER_ADVICE: Final = "; check the signer and its device: the node uses it again by itself"
+_SEAT_ADVICE: Final = (
+    "keep the node running until then, and start the node of any new key. If neither a vote nor your own "
+    "'node recover' has caused this, somebody else has the member key"
+)
 _CLOCK_ADVICE: Final = "synchronise the clocks with NTP; a block with a wrong time cannot be taken back"
 _SLOW_STAGES: Final = {
     "disk_sync": (50_000, "every vote waits for a sync: use a local SSD that nothing else keeps busy"),
@@ -163,11 +167,17 @@ def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
     states = {name: state_of(health) for name, health in healths.items()}
     return (
         _state_check(directory, folders, states)
+        + _seat_check(answered)
         + _skew_check(answered)
         + _release_check(answered)
         + _latency_checks(answered)
         + _peer_check(answered)
     )
+
+
+def _seat_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
+    notices = [f"{name}: {health.seat_notice}" for name, health in healths.items() if health.seat_notice]
+    return [_check("seat", True, _joined(notices), _SEAT_ADVICE, warning=True)] if notices else []
 
 
 def _latency_checks(healths: dict[str, Health]) -> list[dict[str, Any]]:
