@@ -322,6 +322,7 @@ _PROOF: Final = _group(
 _NODE: Final = _group(
     "node",
     "Run an institution's node, its explorer and its storage.",
+    Entry("drill", "Test a backup, without touching the network.", "operating.drill:drill"),
     Entry("recover", "Recover a validator that lost its disk or vote log.", "operating.recover:recover"),
     _moved("web", "Serve the explorer and the HTTP API.", "operating.web:app"),
     _group("storage", "Show disk use, and prune old blocks.", target="operating.storage:app", was="storage"),

@@ -1,10 +1,15 @@
 """Gets a validator its seat back after it has lost its disk or its vote log.
 
-    step                                  is skipped if
-    1. recreate the node's folder         it has its configuration and genesis
-    2. give the node a new key            its vote log is empty, and is not a copy
-    3. submit ``ReplaceNodeKey``          the ledger has the new key
-    4. store the validators' addresses
+    step                                                   is skipped if
+    1. check the member key, the settings and the ports
+    2. recreate the node's folder                          it has its configuration and genesis
+    3. check that the others form a quorum                 the old key is of no use any more
+    4. give the node a new key                             its vote log is empty, and is not a copy
+    5. store the validators' addresses
+    6. check that the seated key is silent                 the operator retires it, or the ledger has the new key
+    7. submit ``ReplaceNodeKey``                           the ledger has the new key
+
+Steps 4 and 7 cannot be undone, so each comes after the checks of everything that it relies on.
 
 No file records the progress, so a second run continues an interrupted one.
 
@@ -15,23 +20,27 @@ succeeds for a key whose seat has not begun on the ledger. Such a key cannot hav
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from enum import Enum, auto
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.directory import CARD_FILE
 from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost
 from p2pledger.client.api.outcomes import Refused
 from p2pledger.cluster.admitting import write_admission
 from p2pledger.cluster.backups import rekey
+from p2pledger.cluster.recovery_settings import SettingOptions, recovered_config, require_ports
 from p2pledger.cluster.rules import read_standing
+from p2pledger.cluster.seat_activity import hears, poll_validators
 from p2pledger.cluster.validator_sets import sets_of
 from p2pledger.engine.directory.config import (
     CONFIG_FILE,
@@ -39,10 +48,10 @@ from p2pledger.engine.directory.config import (
     KEY_FILE,
     NEVER_VOTED_FILE,
     ServerConfig,
+    load_config,
     load_keypair,
-    write_config,
 )
-from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
+from p2pledger.engine.directory.contacts import Contact, Contacts
 from p2pledger.engine.directory.restore_detection import (
     VIEW_FILE,
     has_later_vote,
@@ -57,13 +66,28 @@ from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.engine.storage.errors import WrongStore
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.salvage import open_salvaging
+from p2pledger.engine.storage.scratch import require_space
+from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 
 _POLL_INTERVAL_S: Final = 0.5
+_SILENCE_S: Final = 25.0
+"""How long the others may still count a validator as heard after its machine has lost power."""
+_MIN_FREE_BYTES: Final = 16 * 2**20
+"""The room that a node needs to start."""
+_NO_OPTIONS: Final = SettingOptions()
+
+
+_T = TypeVar("_T")
+
+
+class _StillHeard(Exception):
+    """The other validators hear the seated key, or have not noticed yet that its machine is gone."""
 
 
 class _VoteLog(Enum):
@@ -79,46 +103,74 @@ def prepare_node(
     retires_key: bool = False,
     encrypt: bool = False,
     token: Pkcs11Token | None = None,
+    options: SettingOptions = _NO_OPTIONS,
+    member_key: Path | None = None,
+    before_retiring: Callable[[Institution], None] = lambda institution: None,
 ) -> Institution:
     """Give a stopped validator a folder and an unused key, unless it has them.
 
-    Raises InvalidInput ``vote_log_intact`` if the old key may still be usable, unless ``retires_key``.
+    Raises InvalidInput ``vote_log_intact`` if the old key may still be usable, unless ``retires_key``. Before such a
+    key is retired, ``before_retiring`` can still refuse. ``member_key`` is copied if the directory has none.
     """
     institution = Institution.load(directory)
     genesis = load_genesis(directory)
     if genesis.engine != "simplex" or not institution.card.is_validator:
         hint = "Other nodes get a new key with: p2pledger node rekey"
         raise InvalidInput("only a validator of a simplex network can recover its seat", hint=hint, code="usage")
-    if not institution.member_key_file.exists():
-        hint = "Put it there, or replace it (see 'p2pledger docs integrating/keys')"
-        raise InvalidInput(
-            "the member key is missing", where=str(institution.member_key_file), hint=hint, code="no_key"
-        )
-    _recreate_folder(institution, report)
+    _require_member_key(institution, member_key)
+    config = recovered_config(institution, options, report)
+    card = replace(institution.card, address=config.address or institution.card.address, region=config.region).check()
+    if institution.node_folder.exists():
+        with institution.lock_node_directory():  # A running node would also explain its ports.
+            pass
+    trio.run(require_ports, config)
+    found = {path.name for path in institution.node_folder.glob("*")}
+    if GENESIS_FILE not in found or found.isdisjoint({KEY_FILE, CHAIN_FILE}):  # A killed run may have left a part.
+        config = _recreate_folder(institution, config)
+    elif CONFIG_FILE not in found:
+        institution.save_config(config)
+    require_space(institution.node_folder, _MIN_FREE_BYTES)
     require_no_stop(institution.node_folder)
     require_not_ended(institution.node_folder, genesis)
     log = _inspect_vote_log(institution)
+    if log is _VoteLog.POSSIBLY_WHOLE:
+        if not retires_key:
+            raise _intact_error("its vote log may be whole", "repeat this with --retire-key")
+        before_retiring(institution)
+    institution = replace(institution, card=card)
+    institution.save_config(config)
+    institution.save_card()
     if log is _VoteLog.UNUSED:
         report(f"continuing with the unused node key {institution.card.node_key}, whose protection stays as it is")
         return institution
-    if log is _VoteLog.POSSIBLY_WHOLE and not retires_key:
-        raise _intact_error("its vote log may be whole", "repeat this with --retire-key")
     institution = rekey(institution, encrypt=encrypt, token=token)
     report(f"the new node key is {institution.card.node_key}. If this is interrupted, repeat the same command")
     return institution
 
 
-def _recreate_folder(institution: Institution, report: Callable[[str], None]) -> None:
-    card, folder = institution.card, institution.node_folder
-    if not (folder / CONFIG_FILE).exists():
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        sync_directory(folder.parent)
-        sync_directory(institution.directory)
-        host, port = host_and_port(card.address)
-        write_config(ServerConfig(folder, card.name, host, port, address=card.address, region=card.region))
-        report(f"{folder / CONFIG_FILE} was lost: the node listens on {card.address}, with default settings")
-    if not (folder / GENESIS_FILE).exists():
-        institution.join(institution.network(), {})
+def _require_member_key(institution: Institution, given: Path | None) -> None:
+    path = institution.member_key_file
+    if given is not None and not path.exists():
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        institution.import_member_key(given)
+    if not path.exists():
+        hint = "Give it as --member-key, or replace it (see 'p2pledger docs integrating/keys')"
+        raise InvalidInput("the member key is missing", where=str(path), hint=hint, code="no_key")
+    public_key = KeyFile.load(path).keypair.public_key
+    if given is not None and KeyFile.load(given).keypair.public_key != public_key:
+        hint = "Keys are never overwritten: move that file away, or leave out --member-key"
+        raise InvalidInput("the directory has another member key", where=str(path), hint=hint, code="usage")
+
+
+def _recreate_folder(institution: Institution, config: ServerConfig) -> ServerConfig:
+    """Write the node's folder, and return its settings with those that the network file prescribes."""
+    folder = institution.node_folder
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    sync_directory(folder.parent)
+    sync_directory(institution.directory)
+    institution.save_config(config)
+    institution.join(institution.network(), {})
+    return load_config(folder)
 
 
 def _inspect_vote_log(institution: Institution) -> _VoteLog:
@@ -160,14 +212,58 @@ def is_sole_validator(institution: Institution) -> bool:
     return all(contact.name == institution.card.name for contact in institution.contacts())
 
 
-async def claim_seat(institution: Institution, report: Callable[[str], None], timeout_s: float) -> int:
+async def require_quorum(institution: Institution, report: Callable[[str], None], timeout_s: float) -> None:
+    """Raise P2PLedgerError ``no_quorum`` unless the other validators could seat a new key without this node."""
+
+    async def check(client: Client, remote: RemoteNetwork) -> None:
+        _, _, [(_, present), *_], _ = await sets_of(client, client.genesis)
+        others = {seat.key: seat.weight for seat in present.members if seat.name != institution.card.name}
+        member_key = remote.consortium.keypair(institution.card.name)
+        answers = await poll_validators(institution, member_key, await _fetch_contacts(client, institution), others)
+        if (weight := sum(others[key] for key in answers)) < present.quorum:
+            raise CannotConnect("too few of them answer", why=f"their weight is {weight}, of {present.quorum} needed")
+
+    try:
+        await _with_other_validators(institution, check, report, timeout_s)
+    except P2PLedgerError as error:
+        if error.code == "no_quorum":
+            error.hint = (
+                "The node keeps its key. Repeat this when they are back. To give up the key all the same, which may "
+                "need a restart of the network, first run 'p2pledger node rekey --yes'"
+            )
+        raise
+
+
+async def claim_seat(
+    institution: Institution, report: Callable[[str], None], timeout_s: float, *, retires_key: bool = False
+) -> int:
     """Have the ledger give the member's seat to its unused node key, and return the first height of that seat.
 
-    Raises P2PLedgerError ``no_quorum``, ``vote_needed`` or ``vote_log_intact``, with the remedy in its hint.
+    Raises P2PLedgerError ``no_quorum``, ``vote_needed`` or ``vote_log_intact``, with the remedy in its hint. Unless
+    ``retires_key``, it raises ``seat_in_use`` while a node with the seated key answers or is heard.
     """
     genesis = load_genesis(institution.directory)
     for validators in (genesis.validator_set, *(restart.validators for restart in genesis.restarts)):
         _require_not_serving(institution, validators)
+    silent_by_s = trio.current_time() + _SILENCE_S
+    while True:
+        try:
+            claim = partial(_claim_through, institution=institution, retires_key=retires_key)
+            return await _with_other_validators(institution, claim, report, timeout_s)
+        except _StillHeard as heard:
+            if trio.current_time() >= silent_by_s:
+                raise _seat_in_use_error(str(heard)) from None
+            report(f"waiting for the old key to fall silent: {heard}")
+        await trio.sleep(_SILENCE_S / 5)
+
+
+async def _with_other_validators(
+    institution: Institution,
+    work: Callable[[Client, RemoteNetwork], Awaitable[_T]],
+    report: Callable[[str], None],
+    timeout_s: float,
+) -> _T:
+    """Run ``work`` in the member's session, and again after each loss of the connection. Raises ``no_quorum``."""
     if is_sole_validator(institution):
         raise _no_quorum_error("no other validator is known")
     remote = RemoteNetwork(institution.directory)
@@ -176,7 +272,7 @@ async def claim_seat(institution: Institution, report: Callable[[str], None], ti
         while True:
             try:
                 async with remote.connect(institution.card.name) as client:
-                    return await _claim_through(client, remote, institution)
+                    return await work(client, remote)
             except (CannotConnect, ConnectionLost, StaleAnswer, TimedOut) as error:
                 if why != error.what:
                     report(f"waiting for the other validators: {error.what}: {error.why}")
@@ -185,13 +281,16 @@ async def claim_seat(institution: Institution, report: Callable[[str], None], ti
     raise _no_quorum_error(why)
 
 
-async def _claim_through(client: Client, remote: RemoteNetwork, institution: Institution) -> int:
+async def _claim_through(client: Client, remote: RemoteNetwork, institution: Institution, retires_key: bool) -> int:
     key = bytes.fromhex(institution.card.node_key)
     height, _, sets, _ = await sets_of(client, client.genesis)
     _require_not_serving(institution, sets[0][1])
-    await _store_contacts(client, institution, height, [validators for _, validators in sets])
+    contacts, known_sets = await _fetch_contacts(client, institution), [validators for _, validators in sets]
+    _store_contacts(institution, contacts, height, known_sets)
     planned = sets[-1][1]
     if planned.signer_index(key) is None:
+        if not retires_key:
+            await _require_silence(institution, remote.consortium.keypair(institution.card.name), contacts, known_sets)
         refusal = await _submit_replacement(client, remote, institution, planned)
         # Despite a refusal, the transaction of an interrupted run may have succeeded.
         _, _, sets, _ = await sets_of(client, client.genesis)
@@ -234,11 +333,29 @@ async def _submit_replacement(
     return ""
 
 
-async def _store_contacts(client: Client, institution: Institution, height: int, sets: list[Validators]) -> None:
-    """Store the other validators' addresses. A node that replays old blocks would not admit the newer ones."""
+async def _require_silence(
+    institution: Institution, member_key: Keypair, contacts: Contacts, sets: list[Validators]
+) -> None:
+    """Refuse to take a seat from a node that answers. Raises _StillHeard if only the other validators report it."""
+    name = institution.card.name
+    names = {seat.key: seat.name for validators in sets for seat in validators.members}
+    healths = await poll_validators(institution, member_key, contacts, names)
+    for key in (key for key in names if names[key] == name):
+        if key in healths:
+            raise _seat_in_use_error(f"the node with the key {key.hex()} answers, and is {healths[key].state}")
+        if witnesses := sorted(names[other] for other, health in healths.items() if hears(health, name, key)):
+            raise _StillHeard(f"the key {key.hex()} is heard by {', '.join(witnesses)}")
+
+
+async def _fetch_contacts(client: Client, institution: Institution) -> Contacts:
     known = Contacts.of(institution.contacts())
     for values in await client.query("contacts"):
         known.add_if_newer(Contact.decode(values), client.genesis.network_id)
+    return known
+
+
+def _store_contacts(institution: Institution, known: Contacts, height: int, sets: list[Validators]) -> None:
+    """Store the other validators' addresses. A node that replays old blocks would not admit the newer ones."""
     others = {seat.key for validators in sets for seat in validators.members if seat.name != institution.card.name}
     with institution.lock_node_directory():
         Contacts.of((each for each in known.by_key.values() if each.key in others), height).save(
@@ -254,6 +371,14 @@ def _require_not_serving(institution: Institution, validators: Validators) -> No
 def _intact_error(why: str, remedy: str) -> InvalidInput:
     hint = f"Start it with 'p2pledger node run'. But after a restore, a rollback or a stolen key, {remedy}"
     return InvalidInput("this node may need no recovery", why=why, hint=hint, code="vote_log_intact")
+
+
+def _seat_in_use_error(why: str) -> InvalidInput:
+    hint = (
+        "The seat is unchanged. To test a backup, use 'p2pledger node drill'. To replace that node, stop it for good "
+        "and repeat this; if its key was stolen, add --retire-key"
+    )
+    return InvalidInput("the seat is still in use", why=why, hint=hint, code="seat_in_use")
 
 
 def _no_quorum_error(why: str) -> P2PLedgerError:

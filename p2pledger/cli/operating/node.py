@@ -205,6 +205,7 @@ def run(
     """Run the node until Ctrl-C or SIGTERM. It reports its progress, and anything that it is waiting for."""
     from dataclasses import replace
 
+    from p2pledger.client.access.directory import CONFIG_COPY_FILE
     from p2pledger.client.access.institution import Institution
     from p2pledger.engine.directory.config import load_config
     from p2pledger.engine.server.foreground import run_in_foreground
@@ -223,6 +224,10 @@ def run(
     config = load_config(folder)
     for sentence in config.unused_setting_warnings():
         warn(f"config.json: {sentence}")
+    try:
+        institution.copy_config()
+    except OSError as error:
+        warn(f"{directory / CONFIG_COPY_FILE} is out of date, and cannot be written: {error.strerror}")
     run_in_foreground(replace(config, metrics=metrics or config.metrics), say, keeps_session_key=session_key)
 
 
@@ -360,6 +365,7 @@ def backup(
         emit("p2pledger.node.backup/1", {"file": str(file), "height": height, "bytes": file.stat().st_size})
     else:
         print(f"{file}: height {height:,}, {file.stat().st_size:,} bytes")
+    say(f"next: test it with 'p2pledger node drill {file}'")
     if institution.card.is_member:
         say(f"the member key, {institution.member_key_file}, is not in it (see 'p2pledger docs integrating/keys')")
 
@@ -379,6 +385,8 @@ def restore(
 ) -> None:
     """Restore a backup into a new directory. The node gets a new key, which 'node recover' or a vote seats.
 
+    If the command is interrupted, repeat it. To test a backup, use 'node drill' instead.
+
     \b
     Example: p2pledger node restore alpha.backup --member-key Alpha.json -d alpha
     """
@@ -394,6 +402,7 @@ def restore(
             f"(see 'p2pledger docs integrating/keys')"
         )
     _tell_new_key("restore", institution, as_json, height=height)
+    say("If this was only a test, delete the directory. 'p2pledger node drill' tests a backup and leaves nothing")
 
 
 @app.command()
@@ -444,9 +453,10 @@ def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     """
     from p2pledger.client.access.institution import Institution
     from p2pledger.engine.directory.restore_detection import mark_original
+    from p2pledger.engine.interruption import defer_interruption
 
     institution = Institution.load(directory)
-    with institution.lock_node_directory():
+    with institution.lock_node_directory(), defer_interruption():
         mark_original(institution.node_folder)
     say(f"{institution.card.name} votes from this directory; delete the one that it came from")
 
@@ -535,7 +545,7 @@ def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: ob
             say("next: restart the network, since no other validator is known that could seat the new key")
             say(restart_instructions(institution))
         else:
-            say(f"next: p2pledger node recover --directory {institution.directory}")
+            say(f"next, once the old node is gone for good: p2pledger node recover --directory {institution.directory}")
             say("it seats the new key, or says whether that needs a vote on the proposal or a restart of the network")
         return
     if institution.card.is_validator and engine == "poa":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -17,7 +18,7 @@ def recover(
     run: Annotated[bool, typer.Option("--run/--no-run", help="Whether to run the node afterwards.")] = True,
     retire_key: Annotated[
         bool,
-        typer.Option("--retire-key", help="Give up the old key for good, even if its vote log looks whole."),
+        typer.Option("--retire-key", help="Give up the old key for good, even if it votes or its log looks whole."),
     ] = False,
     from_snapshot: Annotated[
         bool, typer.Option("--from-snapshot", help="If the blocks are lost, start from a certified snapshot.")
@@ -30,30 +31,49 @@ def recover(
     token: TokenOption = "",
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    address: node.AddressOption = "",
+    listen: node.ListenOption = "",
+    region: Annotated[str | None, typer.Option("--region", help="The region in which the node runs.")] = None,
+    metrics: Annotated[
+        str | None, typer.Option("--metrics", metavar="HOST:PORT", help="Serve health and metrics there; '' for none.")
+    ] = None,
+    index: Annotated[bool | None, typer.Option("--index/--no-index", help="Whether to keep a history index.")] = None,
+    keep: Annotated[
+        int | None, typer.Option("--keep", min=0, metavar="BLOCKS", help="Keep this many blocks; 0 keeps all.")
+    ] = None,
+    member_key: node.MemberKeyOption = None,
 ) -> None:
     """Recover a validator that lost its disk or vote log.
 
     The stopped node gets a new key, the member key moves the seat to it, and the node runs. If the command is
     interrupted, repeat it. It prints the next steps if a vote or a restart of the network is needed.
 
+    It first checks the node's ports, and refuses while the seated key still votes or answers. Lost settings come from
+    config-copy.json, and the options replace single ones.
+
     \b
     Example: p2pledger node recover -d alpha
     """
-    from dataclasses import replace
-
     import trio
 
-    from p2pledger.cluster.node_recovery import claim_seat, prepare_node, restart_instructions
-    from p2pledger.engine.directory.config import load_config, write_config
+    from p2pledger.cluster.node_recovery import claim_seat, prepare_node, require_quorum, restart_instructions
+    from p2pledger.cluster.recovery_settings import SettingOptions
     from p2pledger.primitives.errors import P2PLedgerError
 
     hardware = token_of(module, token, {"--encrypt": encrypt})
-    institution = prepare_node(directory, say, retires_key=retire_key, encrypt=encrypt, token=hardware)
+    institution = prepare_node(
+        directory,
+        say,
+        retires_key=retire_key,
+        encrypt=encrypt,
+        token=hardware,
+        options=SettingOptions(address or None, listen or None, region, metrics, index, keep, from_snapshot or None),
+        member_key=member_key,
+        before_retiring=lambda stopped: trio.run(require_quorum, stopped, say, timeout),
+    )
     node.print_key_location(institution)
-    if from_snapshot:
-        write_config(replace(load_config(institution.node_folder), from_snapshot=True))
     try:
-        height = trio.run(claim_seat, institution, say, timeout)
+        height = trio.run(partial(claim_seat, retires_key=retire_key), institution, say, timeout)
     except P2PLedgerError as error:
         if error.code == "no_quorum":
             say(restart_instructions(institution))

@@ -16,7 +16,7 @@ import trio
 from p2pledger import sync
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.cluster import backups
+from p2pledger.cluster import backups, node_recovery
 from p2pledger.cluster.node_recovery import prepare_node
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.names import genesis_account_id
@@ -134,6 +134,46 @@ def test_no_key_that_may_have_voted_is_resumed(market):
     assert again["code"] == "vote_needed"
     assert "24 hours" in str(again)
     assert "equivocation" not in str(again)
+
+
+def test_a_seat_is_taken_from_a_live_validator_only_on_demand(market):
+    start(market, "ABCD", "--set", "epoch_blocks=300")
+    market.at("D", "node", "backup", backup := market.home / "d.backup")
+    market.at("spare", "node", "restore", backup, "--member-key", market.home / "D/keys/D.json")
+    assert recover(market, "spare")["code"] == "cannot_listen"
+    refusal = recover(market, "spare", "--address", market.address())
+    assert (refusal["code"], "answers, and is voting" in refusal["why"]) == ("seat_in_use", True)
+    assert market.healthy("D")["seat_notice"] == ""
+
+    seated = recover(market, "spare", "--retire-key")
+    for name in "BC":  # The network halts before the seat ends.
+        market.stop(name)
+    notice = f"its seat ends after height {seated['first_height'] - 1}, and passes to the node key {seated['node_key']}"
+    assert notice in market.tried("D", "node", "status", "--no-compare").data
+    wait_until(lambda: f"warning: seat_ending: {notice}" in market.said("D"))
+    checks = market.tried("D", "node", "doctor", "--json").values["checks"]
+    assert [(each["warning"], each["found"]) for each in checks if each["name"] == "seat"] == [(True, f"D: {notice}")]
+
+
+def test_a_validator_that_only_the_others_hear_keeps_its_seat(market, monkeypatch):
+    monkeypatch.setattr(node_recovery, "_SILENCE_S", 0.5)
+    found(market, "ABCD")
+    market.set("D", listen_port=int(market.address().partition(":")[2]))  # Nobody can dial it.
+    market.start(*"ABCD")
+    market.healthy("D")
+    shutil.copytree(market.home / "D", market.home / "spare", ignore=shutil.ignore_patterns("nodes"))
+    refusal = recover(market, "spare", "--listen", market.address())
+    assert (refusal["code"], "is heard by" in refusal["why"]) == ("seat_in_use", True)
+
+
+def test_a_usable_key_is_not_retired_without_a_quorum_of_the_others(market):
+    start(market, "AB")
+    market.stop("B")
+    old = node_key(market, "B")
+    refusal = recover(market, "B", "--retire-key", "--timeout", 2)
+    assert (refusal["code"], node_key(market, "B")) == ("no_quorum", old)
+    market.start("B")
+    assert market.healthy("B")["state"] == "voting"
 
 
 def test_a_validator_recovers_while_the_market_is_stopped(market):
