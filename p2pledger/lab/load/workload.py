@@ -25,6 +25,7 @@ from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.ledger import FieldInput, Ledger
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.ledger.tables import Register, Table
+from p2pledger.lab.load.admission import admission_hint, missing_admission
 from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.chain.transactions import Issue, Open, Operation
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -102,8 +103,20 @@ class Setup:
         return await self._define(_TEST_CURRENCY, "money", 2, "Test money")
 
     async def define_security(self) -> str:
-        """Return the test security of the member's register, without decimals. It is defined once for all runs."""
-        return await self._define(_TEST_ISIN, "security", 0, "Test security")
+        """Return the test security of the member's register, without decimals. It is defined once for all runs.
+
+        If only accredited issuers may issue, it is also described and activated, and a member that is not accredited
+        accredits itself for an hour.
+        """
+        asset = await self._define(_TEST_ISIN, "security", 0, "Test security")
+        if steps := await missing_admission(self.ledger.client, self.member, await self._own_account(), asset):
+            step = ", ".join(each.description for each in steps)
+            self.say(step)
+            outcome = await self.ledger.all_of([(each.operation, each.fields) for each in steps], timeout_s=_TIMEOUT_S)
+            if not outcome.ok:  # Another generator may have been first.
+                if steps := await missing_admission(self.ledger.client, self.member, await self._own_account(), asset):
+                    _require_ok(outcome, step, admission_hint(steps))
+        return asset
 
     async def open_accounts(self, count: int, *, holding: Mapping[str, str | int | Decimal] | None = None) -> list[str]:
         """Open accounts, issue the amounts of ``holding`` to each, and return their hexadecimal identifiers.
@@ -164,9 +177,11 @@ class Setup:
             self.assets.append(asset)
         return asset
 
+    async def _own_account(self) -> bytes:
+        return (await self.ledger.signing((), payer=self.member))[0]
+
     async def _register(self) -> str:
-        own, _ = await self.ledger.signing((), payer=self.member)
-        client = self.ledger.client
+        own, client = await self._own_account(), self.ledger.client
         rows = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
         keepers = {code.rstrip(b"\0").decode(): Register.decode(row).depository for code, row in rows.items()}
         for code, keeper in keepers.items():
@@ -177,14 +192,15 @@ class Setup:
         raise InvalidInput(
             f"{self.member} cannot define the test assets of this workload",
             why="that needs the key of a member that keeps a register",
-            hint=f"{places} a workload that uses existing assets (see 'p2pledger docs load')",
+            hint=f"{places} a workload that uses existing assets (see 'p2pledger docs load'). For a register of its "
+            f"own, {self.member} needs a vote on the change open_register ('p2pledger network proposal make')",
             code="no_register",
         )
 
 
-def _require_ok(outcome: Outcome, step: str) -> Outcome:
+def _require_ok(outcome: Outcome, step: str, hint: str = "") -> Outcome:
     if outcome.ok:
         return outcome
     reason = outcome.code if outcome.reason is None else outcome.reason.title
     why = f"{reason}: {reason_message(outcome.code).rstrip('.')}" + (f" ({outcome.rule})" if outcome.rule else "")
-    raise P2PLedgerError(f"the ledger refused the set-up while {step}", why=why, code="setup_refused")
+    raise P2PLedgerError(f"the ledger refused the set-up while {step}", why=why, hint=hint, code="setup_refused")
