@@ -113,6 +113,8 @@ def market_in(home: Path) -> Iterator[Market]:
             for node in market.nodes.values():
                 node.kill()
                 node.wait()
+            for reserve in home.glob("*/nodes/*/reserve"):  # Pytest keeps its folders, and each of these has 64 MiB.
+                reserve.unlink()
 
 
 def get(market: Market, who: str, path: str, method: str = "GET") -> tuple[int, str]:
