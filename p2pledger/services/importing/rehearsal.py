@@ -74,7 +74,8 @@ class Rehearsal:
     def _remember(self, step: Step) -> None:
         if self.warning and isinstance(step.operations[0], Instruct):
             return  # Memory must not grow with trades.
-        for key in (step.row_id, *_provided(step.operations)):
+        keys: list[bytes | int] = [step.row_id, *_provided(step.operations)]
+        for key in keys:
             self._providers[key].append(len(self._accepted))
         self._accepted.append(step)
 
@@ -92,7 +93,8 @@ class Rehearsal:
         while unvisited:
             step = unvisited.pop()
             holdings = map(b"".join, permutations(set(step.subjects), 2))
-            for key in (step.row_id, *step.subjects, *holdings):
+            keys: list[bytes | int] = [step.row_id, *step.subjects, *holdings]
+            for key in keys:
                 for at in self._providers.get(key, ()):
                     if at not in found:
                         found.add(at)
