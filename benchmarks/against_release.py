@@ -3,7 +3,7 @@
     python benchmarks/against_release.py --cometbft --out comparison
     python benchmarks/against_release.py --rows latency --rates 100 500 2000 --release ee852d0a ../other-checkout
     python benchmarks/against_release.py --rows hold --hold 7200 --rounds 1 --alone
-    python benchmarks/against_release.py --rows market --market 1000 1250 --release 451179b2
+    python benchmarks/against_release.py --rows market --market 2000 --search --rounds 1 --release 451179b2
     python benchmarks/against_release.py --rows retries --release c7905d87 --rounds 1
     python benchmarks/against_release.py --rows broadcast --release 8f7fdf91 --own-generator
 
@@ -16,7 +16,8 @@ default:
     pretrade     20,000 pre-trade checks a second, beside 1,000 credit trades
     stages       where our side's time goes, from one traced run for each of --rates
     hold         whether each rate of --hold is sustained for --long-seconds; all trades are signed beforehand
-    market       whether each rate of --market is sustained with an index, and the CPU time of each process
+    market       whether each rate of --market is sustained with an index, and the CPU time of each process;
+                 with --search, also the highest rate that is sustained, in up to five runs from each of these
     retries      the throughput of credit trades in an overload of --long-seconds, with clients that retry
     continents   validators in Frankfurt, Virginia and Singapore
     faulty       one validator is dead or has a slow line; measured at the others, after they had time to adapt
@@ -46,10 +47,12 @@ from statistics import median
 from typing import Any, Final
 
 import peer_cometbft
+from rate_search import search_rate
 
 from p2pledger.cli.output import say, table
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.client.access.development import development_parameters
+from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.finality import costs_of, why_not_sustained
 from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.interruption import run_script
@@ -72,6 +75,7 @@ ROWS: Final = ("latency", "overload", "pretrade", "stages")
 BROADCAST: Final = "broadcast"
 NAMED_ROWS: Final = ("hold", "market", "retries", "continents", "faulty", "many", BROADCAST)
 THROUGHPUT: Final = "most trades/s under overload"
+HELD: Final = "held (1) or not (0)"
 PRETRADE: Final = "p99 of pre-trade checks (ms)"
 FOUNDED: Final = {name: getattr(Parameters(), name) for name in ("block_interval_ms", "batch_delay_ms")}
 """The pace of a founded network. A local cluster has a shorter block interval."""
@@ -166,13 +170,13 @@ class Side:
     rules: int | None
     parameters: Mapping[str, int]
 
-    def run(self, plan: Mapping[str, Any], kind: str = "settling") -> dict[str, Any]:
+    def run(self, plan: Mapping[str, Any], kind: str = "settling", **options: Any) -> dict[str, Any]:
         plan = {**plan, "parameters": {**self.parameters, **plan["parameters"]}}
         if self.rules is None:
-            run = run_in(self.source, plan, kind=kind)
+            run = run_in(self.source, plan, kind=kind, **options)
         else:
             worker = str(REPOSITORY / "benchmarks" / "side_worker.py")
-            run = run_in(REPOSITORY, plan, worker, str(self.source), str(self.rules), kind=kind)
+            run = run_in(REPOSITORY, plan, worker, str(self.source), str(self.rules), kind=kind, **options)
         say(f"        {describe_run(run)}")
         return run
 
@@ -231,21 +235,41 @@ def hold(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
 def sustained_figures(run: Mapping[str, Any]) -> Figures:
     why = "; ".join(why_not_sustained(run))
     say(f"        NOT HELD: {why}" if why else "        held")
-    figures = {"held (1) or not (0)": float(not why), "trades/s settled": run["committed_per_s"]}
+    figures = {HELD: float(not why), "trades/s settled": run["committed_per_s"]}
     return figures | {f"{name} (ms)": value_ms for name, value_ms in percentiles_ms(run).items()}
 
 
-def market(side: Side, rate: int, investors: int, plan: Mapping[str, Any]) -> Figures:
+def market(side: Side, rate: int, investors: int, plan: Mapping[str, Any], *, searches: bool = False) -> Figures:
+    """The figures are those at ``rate``. A search starts there, and ends a run as soon as it has clearly failed."""
+    found: dict[int, Figures] = {}
+
+    def holds(offered: int) -> bool:
+        mix = {"workload": "market", "investors": investors, "arrivals": f"fixed:{offered}", "parameters": FOUNDED}
+        try:
+            found[offered] = market_figures(side.run({**plan, **mix}, ends_early=searches))
+        except P2PLedgerError as error:
+            if error.code != FELL_BEHIND:
+                raise
+            say(f"        NOT HELD at {offered:,}/s: {error.what}")
+            found[offered] = {HELD: 0.0}
+        return bool(found[offered][HELD])
+
+    if searches:
+        highest = search_rate(holds, rate)
+        found[rate]["highest rate held"] = highest
+    else:
+        holds(rate)
+    return {f"market {rate}/s: {name}": value for name, value in found[rate].items()}
+
+
+def market_figures(run: Mapping[str, Any]) -> Figures:
     """The first validator has the index. CPU times are for each transaction that settled."""
-    mix = {"workload": "market", "investors": investors, "arrivals": f"fixed:{rate}", "parameters": FOUNDED}
-    run = side.run({**plan, **mix})
     if not (settled_per_s := run["committed_per_s"]):
-        raise P2PLedgerError("no transaction settled in time")
+        raise P2PLedgerError("no transaction settled in time", code=FELL_BEHIND)
     first, *others = [node["cpu_s"] / node["wall_s"] for node in run["nodes"]]
     cores = {**run["cores"], "validator with the index": first, "other validators": median(others)}
-    figures = sustained_figures(run) | {"index lag (s)": final_lag_s(run["index_lags"], plan["seconds"])}
-    figures |= {f"CPU of {name} (us)": 1e6 * used / settled_per_s for name, used in cores.items()}
-    return {f"market {rate}/s: {name}": value for name, value in figures.items()}
+    figures = sustained_figures(run) | {"index lag (s)": final_lag_s(run["index_lags"], run["plan"]["seconds"])}
+    return figures | {f"CPU of {name} (us)": 1e6 * used / settled_per_s for name, used in cores.items()}
 
 
 def retries(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
@@ -321,7 +345,11 @@ def measurements_of(side: Side, plan: Mapping[str, Any], options: argparse.Names
     for rate in options.hold:
         yield "hold", f"hold {rate}/s", partial(hold, side, rate, long)
     for rate in options.market:
-        yield "market", f"market {rate}/s", partial(market, side, rate, options.investors, long)
+        yield (
+            "market",
+            f"market {rate}/s",
+            partial(market, side, rate, options.investors, long, searches=options.search),
+        )
     yield "retries", "overload with retries", partial(retries, side, options.retries, long)
     distant = {**plan, "network": placed(in_regions(_CONTINENTS), validator_names(4)).to_manifest()}
     yield "continents", "three continents", partial(latency, side.run, options.light, distant, "continents: ")
@@ -477,6 +505,7 @@ def main() -> int:
     add("--founded", action="store_true", help="use a founded network's block interval and batch delay")
     add("--hold", nargs="+", type=int, default=[4_800], help="trades a second")
     add("--market", nargs="+", type=int, default=[1_000], help="transactions a second")
+    add("--search", action="store_true", help="in the row market, search for each side's highest rate")
     add("--investors", type=int, default=10_000, help="in the row market")
     add("--retries", type=int, default=6_000, help="credit trades offered a second")
     add("--long-seconds", type=float, default=300.0, help="of hold, market and retries, after the warm-up")

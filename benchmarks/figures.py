@@ -27,7 +27,6 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from functools import cache, partial
 from itertools import takewhile
-from math import ceil
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -35,6 +34,7 @@ from typing import Any, Final
 import bench_library
 import peer_cometbft
 from against_release import FOUNDED, REPOSITORY, cometbft_run, core_of, latency, python_in, run_in
+from rate_search import search_rate
 
 from p2pledger import core
 from p2pledger.cli.output import say
@@ -47,7 +47,6 @@ from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import busy_cores, describe_machine
 from p2pledger.lab.bench.report import stages_plot, standalone_svg
 from p2pledger.lab.bench.settlement_run import Plan
-from p2pledger.lab.bench.size.answer import round_rate
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.primitives.errors import P2PLedgerError
@@ -57,10 +56,6 @@ PLOT: Final = "docs/operating/plots/stages.svg"
 OURS, PEER = "p2pledger", "CometBFT"
 RATES: Final = (100, 500)
 MISSING: Final = "not measured"
-_MAX_RUNS: Final = 5
-"""The limit on the long runs of one search."""
-_RESOLUTION: Final = 1.1
-"""A search ends when the lowest rate that failed is at most this multiple of the highest that held."""
 CORE_ROWS: Final = {
     "transfers verified and executed": ("block", "signatures not seen before"),
     "the same, with signatures already checked": ("block", "signatures checked before"),
@@ -179,27 +174,6 @@ def hold(runner: Runner, plan: Values, seconds: float, rate: int) -> Values | No
     why = "; ".join(why_not_sustained(run))
     say(f"        {rate:,} a second for {seconds:g} s: {f'not held, {why}' if why else 'held'} ({figures})")
     return None if why else {"rate": run["committed_per_s"], "p50": p50, "p99": p99}
-
-
-def search_rate(holds: Callable[[int], object], rate: int, *, is_near: bool = False) -> int:
-    """Return the highest rate found to hold, or 0. It steps from ``rate`` until the verdict turns, and then bisects.
-
-    If the rate ``is_near`` the limit, the first step is only as large as the resolution, so two runs may be enough.
-    """
-    good = bad = 0
-    for number in range(_MAX_RUNS):
-        good, bad = (rate, bad) if holds(rate) else (good, rate)
-        if is_near and number == 0:
-            rate = int(good * _RESOLUTION) if good else ceil(bad / _RESOLUTION)
-        elif not good:
-            rate = round_rate(bad * 3 / 4)
-        elif not bad:
-            rate = round_rate(good * 4 / 3)
-        elif bad > _RESOLUTION * good:
-            rate = round_rate((good + bad) / 2)
-        else:
-            break
-    return good
 
 
 def sustained(name: str, runner: Runner, rates: Sequence[int], size: Size, plan: Values, guess: int = 0) -> Values:

@@ -21,9 +21,9 @@ from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.settlement_run import Plan, run_plan
 
 
-async def measure(kind: str, plan: Plan, progress: Progress, rules: int) -> dict[str, Any]:
+async def measure(kind: str, plan: Plan, progress: Progress, rules: int, options: dict[str, Any]) -> dict[str, Any]:
     if kind == "settling":
-        return (await run_plan(plan, progress, rules=rules)).values()
+        return (await run_plan(plan, progress, rules=rules, **options)).values()
     if kind == "outage":
         return (await run_with_outage(plan, progress, rules=rules)).values()
     checker = Checker(plan)
@@ -37,7 +37,7 @@ def execute(task: dict[str, Any], progress: Progress) -> dict[str, Any]:
     source, rules = sys.argv[1:]
     os.environ.update(PYTHONPATH=source, PYTHONSAFEPATH="1")  # It affects only the nodes, which are started later.
     gc.disable()
-    arguments = task["kind"], Plan(**task["plan"]), progress, int(rules)
+    arguments = task["kind"], Plan(**task["plan"]), progress, int(rules), task["options"]
     return trio.run(measure, *arguments, restrict_keyboard_interrupt_to_checkpoints=True)
 
 

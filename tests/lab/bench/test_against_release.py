@@ -53,3 +53,16 @@ def test_the_nodes_come_from_the_side_and_the_generator_does_not(script, tmp_pat
 def test_a_rate_is_not_held_if_its_trades_are_late(script):
     figures = script.hold(script.side_of(REPOSITORY), 50, SHORT | {"limit_s": 0.0001})
     assert figures["hold 50/s: held (1) or not (0)"] == 0
+
+
+def test_the_search_of_the_market_keeps_the_figures_of_its_first_rate(script, monkeypatch):
+    class Side:
+        def run(self, plan, ends_early):
+            if (rate := int(plan["arrivals"].removeprefix("fixed:"))) > 1_500:
+                raise P2PLedgerError("the backlog grows", code=script.FELL_BEHIND)
+            return {script.HELD: 1.0, "rate": rate}
+
+    monkeypatch.setattr(script, "market_figures", dict)
+    figures = script.market(Side(), 1_000, 100, SHORT, searches=True)
+    assert figures["market 1000/s: rate"] == 1_000
+    assert 1_500 / 1.1 <= figures["market 1000/s: highest rate held"] <= 1_500
