@@ -37,6 +37,12 @@ int p2l_records_of_changes(const struct p2l_state *before, const struct p2l_stat
         if (!skipped[key.data[0]]) {
             put_head(out, key, height, is.data != NULL ? is.size + 1 : 0);
             p2l_out_put(out, is.data, is.size);
+        } else if (!is_view) { /* The other rows of a skipped kind are not compared. */
+            uint8_t last[P2L_KEY_WIDTH_MAX];
+            memset(last, 255, sizeof last);
+            last[0] = key.data[0];
+            p2l_cursor_open(&old, before, table, NULL, 0, last);
+            p2l_cursor_open(&new, after, table, NULL, 0, last);
         }
     p2l_trade_changes_close(trades);
     return P2L_OK;

@@ -1131,7 +1131,13 @@ void p2l_state_root(const struct p2l_state *state, uint8_t root[32])
 
 void p2l_state_prefix_root(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint8_t root[32])
 {
-    const struct p2l_node *subtree = prefix_subtree(state, table, prefix, size);
+    const struct p2l_node *subtree = state->tops[table];
+    size_t bit = 0;
+    /* A path that forks at every bit of the prefix proves it, without the walk to a leaf, which may be on disk. */
+    for (; bit < 8 * size && subtree != NULL && !is_leaf(subtree) && subtree->mark == bit; bit++)
+        subtree = fork_open(subtree) ? as_fork(subtree)->child[key_bit(prefix, (unsigned)bit)] : NULL;
+    if (bit < 8 * size)
+        subtree = prefix_subtree(state, table, prefix, size);
     memset(root, 0, 32);
     if (subtree != NULL)
         node_hash(subtree, table, root);
