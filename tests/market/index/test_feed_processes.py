@@ -6,6 +6,7 @@ import random
 import signal
 import subprocess
 from contextlib import closing, suppress
+from datetime import timedelta
 
 import pytest
 import trio
@@ -15,9 +16,12 @@ from p2pledger.client.api.index import connect_index
 from p2pledger.engine import system
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
+from p2pledger.lab.bench.index_lag import patient_index
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import Issue
+from tests.client.api.market_calls import BOND, bonds, local_cluster
+from tests.client.api.test_side_tables import SHARED, TODAY, both_sides, market, settles
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
@@ -115,3 +119,34 @@ async def test_killing_the_node_or_the_index_under_load_loses_and_doubles_nothin
     assert len(ids) == len(set(ids))
     assert settled <= set(ids) <= set(sent)
     assert [line for line in log_of(config) if line["event"] in ("index_note", "index_feed_skipped")] == []
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+async def test_a_statement_has_each_trade_once_after_kills_during_a_table_of_sides(tmp_path):
+    count = 3_000
+    async with local_cluster(processes=True, index=True, directory=tmp_path / "cluster") as cluster:
+        ledger, name = await market(cluster), cluster.nodes[0]
+        before = await bonds(ledger, "broker-2")
+
+        async def wait_for_more(settled):
+            while (found := await bonds(ledger, "broker-2") - before) == settled:
+                pass
+            assert found < count
+            return found
+
+        with trio.fail_after(240):
+            await patient_index(ledger.client)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(lambda: ledger.enter_sides(both_sides(count), **SHARED))
+                settled = await wait_for_more(0)
+                [index_pid] = system.child_pids(cluster.node(name).identity.pid)
+                os.kill(index_pid, signal.SIGKILL)
+                await wait_for_more(settled)
+                await cluster.kill(name)
+                await cluster.restart(name)
+            await settles(ledger, before + count)
+            statement = await ledger.statement("broker-2", str(TODAY - timedelta(days=1)), asset=BOND)
+    received = [line.own_reference for line in statement.lines if line.own_reference]
+    assert statement.adds_up
+    assert sorted(received) == sorted(f"T-{number}" for number in range(count))
