@@ -20,9 +20,11 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 _GROUP_SIZE: Final = 64
-_SIDES_IN_GROUP: Final = 256
+_SIDES_IN_GROUP: Final = 512
 """Sides share a signature only within a group, which may have those of several firms."""
 _MAX_IN_FLIGHT: Final = 2_048
+_TURNS_TO_SEND: Final = 3
+"""The turns of the event loop in which a signed group reaches the socket."""
 
 
 class PartlyDone(P2PLedgerError):
@@ -94,7 +96,7 @@ class BulkCalls(LedgerBase):
         await prepare_part(numbers[:1])  # It fills the caches for the others.
         for start in numbers[1::MAX_CALLS]:
             await prepare_part(numbers[start : start + MAX_CALLS])
-        return await self._execute_each([prepared[at] for at in numbers], _GROUP_SIZE, timeout_s)
+        return await self._execute_each(len(given), lambda part: [prepared[at] for at in part], _GROUP_SIZE, timeout_s)
 
     @checks_arguments
     async def enter_sides(self, table: Table, /, *, timeout_s: float = 60.0, **constants: CellInput) -> list[Outcome]:
@@ -113,26 +115,34 @@ class BulkCalls(LedgerBase):
         self.client.check_loop()
         sides = SideTable(read_columns(table, constants), self.client, self._resolver, self._log_units_warning)
         with allow_stale_while_preparing():
-            intents = await self._read_with_retry(sides.prepare, timeout_s)
-        return await self._execute_each(intents, _SIDES_IN_GROUP, timeout_s, "Repeat the call: no side enters twice")
+            await self._read_with_retry(sides.prepare, timeout_s)
+        advice = "Repeat the call: no side enters twice"
+        return await self._execute_each(sides.count, sides.build, _SIDES_IN_GROUP, timeout_s, advice)
 
     async def _execute_each(
         self,
-        intents: Sequence[TransactionIntent],
+        count: int,
+        build: Callable[[range], Sequence[TransactionIntent]],
         group_size: int,
         timeout_s: float,
         advice: str = "Repeat only items that have 'once'. See 'p2pledger docs idempotency'",
     ) -> list[Outcome]:
+        """Execute ``count`` items in groups. ``build`` returns the transactions of a group, and raises nothing."""
         turn = trio.Lock()
+        outcomes: list[Outcome | None] = [None] * count
 
         async def submit_group(start: int) -> None:
-            async with turn:  # One group is signed in each turn of the event loop, while the earlier ones travel.
-                pass
-            await self.client.execute_intents(intents[start : start + group_size], timeout_s)
+            async with turn:  # The previous group leaves first, so that the ledger works while this one is signed.
+                for _ in range(_TURNS_TO_SEND):
+                    await trio.lowlevel.checkpoint()
+            intents = build(range(start, min(start + group_size, count)))
+            try:
+                await self.client.execute_intents(intents, timeout_s)
+            finally:
+                outcomes[start : start + len(intents)] = [intent.outcome for intent in intents]
 
-        starts = range(0, len(intents), group_size)
+        starts = range(0, count, group_size)
         if failure := await _run_concurrently(submit_group, starts, _MAX_IN_FLIGHT // group_size):
-            outcomes = [intent.outcome for intent in intents]
             what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
             hint = f"Some may still settle. {advice}"
             why = str(failure)
@@ -141,7 +151,7 @@ class BulkCalls(LedgerBase):
             error = PartlyDone(what, why=why, hint=hint, code=failure.code)
             error.outcomes, error.exit_code = outcomes, failure.exit_code
             raise error from failure
-        return [intent.outcome for intent in intents if intent.outcome is not None]
+        return [outcome for outcome in outcomes if outcome is not None]
 
 
 def _unpack_item(item: object) -> tuple[str, dict[str, FieldInput], str]:

@@ -1,11 +1,11 @@
-"""Signs many transactions, with one signature for the instructions of the same keys (``primitives/chain/bundles.py``).
+"""Signs many transactions, with one signature for those of the same keys (``primitives/chain/bundles.py``).
 
 The library, imports, FIX and ISO 20022 all sign through ``sign_transactions``. It bundles only what the caller has at
 hand, and never waits for more. These transactions are signed alone:
 
     all, under rules before version 9
-    those that do not begin with an instruction    a path would add half to the bytes of a transfer
-    those of an external signer                    it must see each body that it signs
+    those of one key, except instructions    a path would add half to the bytes of a transfer, and save little
+    those of an external signer              it must see each body that it signs
     those that a path would make too large
 """
 
@@ -26,21 +26,30 @@ _INSTRUCT: Final = 50
 """The code of ``Instruct``. A client that only transfers loads no market operations."""
 
 
-def can_share_signatures(items: Sequence[Unsigned]) -> bool:
-    """Return whether there are several instructions, so that it is worth asking for the rules version."""
-    return len(items) > 1 and sum(body.operations[0].code == _INSTRUCT for body, _ in items) > 1
+def is_worth_bundling(item: Unsigned) -> bool:
+    """Return whether a transaction should share its signatures, if there are others with the same keys."""
+    return _has_use_for_path(*item) and not any(map(_checks_bodies, item[1]))
+
+
+def _has_use_for_path(body: Transaction, keypairs: Sequence[Keypair]) -> bool:
+    return len(keypairs) > 1 or body.operations[0].code == _INSTRUCT
+
+
+def _checks_bodies(keypair: Keypair) -> bool:
+    """Return whether a signer may refuse a transaction for its body, as a subclass of an application may too."""
+    return keypair.is_external or type(keypair).sign_transaction is not Keypair.sign_transaction
 
 
 def sign_transactions(items: Sequence[Unsigned], *, has_bundles: bool, max_bytes: int) -> list[tuple[bytes, bytes]]:
     """Return the identifier and the signed bytes of each transaction. ``has_bundles``: ``Gate.BUNDLES`` is in force."""
-    by_keys: defaultdict[tuple[bytes, ...], list[int]] = defaultdict(list)
+    by_keys: defaultdict[frozenset[int], list[int]] = defaultdict(list)
     for at, (body, keypairs) in enumerate(items if has_bundles else ()):
-        if body.operations[0].code == _INSTRUCT:
-            by_keys[tuple([keypair.public_key for keypair in keypairs])].append(at)
+        if _has_use_for_path(body, keypairs):
+            by_keys[frozenset(map(id, keypairs))].append(at)  # Two signers of one key may differ in their checks.
     bundled: dict[int, tuple[bytes, bytes]] = {}
     for numbers in by_keys.values():
         keypairs = items[numbers[0]][1]
-        if any(keypair.is_external for keypair in keypairs):
+        if any(map(_checks_bodies, keypairs)):
             continue
         for start in range(0, len(numbers), BUNDLE_SIZE):
             part = numbers[start : start + BUNDLE_SIZE]

@@ -10,7 +10,7 @@ The ledger forgets a transaction after its last valid height. The client then lo
 With an idempotency key, ``once="T-17"``, a caller can repeat a call safely and gets the same outcome. From rules
 version 7 on the ledger enforces the key (``idempotency.py``). Before that, only this connection and its outbox know it.
 
-Concurrent calls share submissions (``engine/rpc/batching.py``), and each follows its own transaction from there.
+Concurrent calls share signatures and submissions (``engine/rpc/batching.py``), and each follows its own transaction.
 When the node is busy, or blocks are full, they wait in line behind a window (``engine/rpc/send_window.py``).
 """
 
@@ -30,7 +30,7 @@ from typing import Final
 import trio
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.bundling import Unsigned, can_share_signatures, sign_transactions
+from p2pledger.client.api.bundling import Unsigned, is_worth_bundling, sign_transactions
 from p2pledger.client.api.clocks import SigningClock
 from p2pledger.client.api.idempotency import (
     are_keys_enforced,
@@ -168,6 +168,8 @@ class ReliableSubmitter(Submissions):
         No earlier copy of such a transaction can have settled.
         """
         self._outcome_search = OutcomeSearch(self, lambda: self.unfinished)
+        self._running_calls = 0
+        self._signing_batcher = Batcher(self, self._sign_batch, max_items=256, max_in_flight=1)
         self._submission_batcher = Batcher(self, self._submit_batch, max_items=64, max_in_flight=8)
         self._admission_window = SendWindow()
         """The send window for transactions that the node has not yet accepted or refused."""
@@ -180,7 +182,7 @@ class ReliableSubmitter(Submissions):
         """The fee that was last read, and the Trio time of that read."""
         self._are_keys_enforced = self._has_warned_of_local_keys = self._is_once_strict = False
         self._session_without_keys: Session | None = None
-        self.submit_batch_size = 64
+        self.submit_batch_size = 512
         """The maximum number of transactions that ``submit_and_wait`` sends in one message.
 
         A node keeps the order within a message.
@@ -343,21 +345,23 @@ class ReliableSubmitter(Submissions):
         for intent in intents:
             if intent.once:
                 keys.append(intent.once)
-            for keypair in intent.keypairs:
-                if keypair.is_external:
-                    has_external = True
-                else:  # The time at a prompt does not count against the timeout.
-                    keypair.unlock()
+        for keypair in {id(keypair): keypair for intent in intents for keypair in intent.keypairs}.values():
+            if keypair.is_external:
+                has_external = True
+            else:  # The time at a prompt does not count against the timeout.
+                keypair.unlock()
         signed: dict[int, OutboxEntry] = {}
         with trio.move_on_after(timeout_s):
             if keys:
                 while busy := self._claimed_idempotency_keys.keys() & keys:
                     await self._claimed_idempotency_keys[busy.pop()].wait()
                 self._claimed_idempotency_keys.update(dict.fromkeys(keys, trio.Event()))
+            self._running_calls += 1
             try:
                 await self._execute_intents(intents, signed)
                 return
             finally:
+                self._running_calls -= 1
                 for key in set(keys):
                     self._claimed_idempotency_keys.pop(key).set()
                 for at, kept in signed.items():
@@ -405,14 +409,15 @@ class ReliableSubmitter(Submissions):
         is_enforced: bool | None = None
         times_ms = 0, 0
         full_keys: set[tuple[bytes, str]] = set()
+        salts = os.urandom(16 * len(intents))
         for at, intent in enumerate(intents):
             once = intent.once
             if intent.outcome is not None and not intent.operations:  # The ledger had its first outcome.
                 continue
-            self.require_unused_key(once, intent.digest, intent.request)
-            kept = named.get(once) or self.find_signed(once) or intent.earlier
-            if once and not kept:
-                kept = await self.check_finished_key(intent)
+            kept = intent.earlier
+            if once:
+                self.require_unused_key(once, intent.digest, intent.request)
+                kept = named.get(once) or self.find_signed(once) or kept or await self.check_finished_key(intent)
             if kept:
                 if not kept.is_of_call(intent.digest, intent.request):
                     raise idempotency_conflict_error(once)
@@ -439,7 +444,8 @@ class ReliableSubmitter(Submissions):
                     full_keys = await read_with_retry([self], partial(find_full_keys, self, keys), inf)
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
-            body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
+            salt = salts[16 * at : 16 * at + 16]
+            body = Transaction(self._genesis.network_id, valid_until, salt, intent.payer, operations, max_fee)
             if once and is_enforced:
                 call = once, *(intent.ledger_digests or (intent.request, intent.digest))
                 limit = self._genesis.parameters.max_transaction_bytes
@@ -452,12 +458,12 @@ class ReliableSubmitter(Submissions):
                     times_ms=self._keep_first_time(intent, *times_ms),
                 )
             unsigned.append((body, keypairs))
-            found[at] = OutboxEntry.from_decoded(b"", b"", operations, once, intent.digest)
-            found[at].request, found[at].is_enforced = intent.request, body.once is not None
-            found[at].once, found[at].payer = body.once, intent.payer
-            new.append(found[at])
+            kept = found[at] = OutboxEntry.from_decoded(b"", b"", operations, once, intent.digest)
+            kept.request, kept.is_enforced = intent.request, body.once is not None
+            kept.once, kept.payer = body.once, intent.payer
+            new.append(kept)
             if once:
-                named[once] = found[at]
+                named[once] = kept
         for kept, (identifier, data) in zip(new, await self.sign_all(unsigned), strict=True):
             kept.id, kept.signed = identifier, data
         split_into_messages([kept.signed for kept in new])  # What fits no message is refused before it is kept.
@@ -469,17 +475,25 @@ class ReliableSubmitter(Submissions):
             self._sent_once.add(kept.id)
         track((kept, intents[at].item) for at, kept in found.items())
 
-    async def sign_all(self, items: Sequence[Unsigned]) -> list[tuple[bytes, bytes]]:
-        """Sign transactions, each with its keys, and return their ids and bytes. Instructions share signatures."""
-        has_bundles = can_share_signatures(items)
-        if has_bundles:
+    async def sign_all(self, items: Sequence[Unsigned]) -> Sequence[tuple[bytes, bytes]]:
+        """Sign transactions, each with its keys, and return their ids and bytes.
+
+        They may share signatures (``bundling.py``). A single one shares them with those of concurrent calls.
+        """
+        has_bundles = (len(items) > 1 or self._running_calls > 1) and any(map(is_worth_bundling, items))
+        if has_bundles and not Gate.BUNDLES.applies(self._genesis.rules):
             has_bundles = await read_with_retry([self], partial(self.signing_clock.is_in_force, Gate.BUNDLES), inf)
+        if has_bundles and len(items) == 1:
+            return await self._signing_batcher.run(items, 0)
         if any(keypair.is_external for _, keypairs in items for keypair in keypairs):
             # Other tasks go on meanwhile, and a cancellation leaves the signer with one request at most.
             sign = partial(trio.to_thread.run_sync, Transaction.sign_with_id, abandon_on_cancel=True)
             return [await sign(body, keypairs) for body, keypairs in items]
         max_bytes = self._genesis.parameters.max_transaction_bytes
         return sign_transactions(items, has_bundles=has_bundles, max_bytes=max_bytes)
+
+    async def _sign_batch(self, items: list[Unsigned]) -> list[tuple[bytes, bytes]]:
+        return sign_transactions(items, has_bundles=True, max_bytes=self._genesis.parameters.max_transaction_bytes)
 
     def _keep_first_time(self, intent: TransactionIntent, earliest_ms: int, latest_ms: int) -> tuple[int, int]:
         """Return a call's signing times. If its last transaction expired unexecuted, it is as old as that one."""
@@ -713,6 +727,9 @@ class ReliableSubmitter(Submissions):
                 submission = await self._submit_shared(data[0], times_restored)
             else:
                 submission = await self._submit_throttled(data, times_restored)
+            if not any(submission.codes):  # The node has accepted all.
+                told_later.update(part)
+                continue
             again = []
             is_lagging = not is_first
             if Reason.TOO_FAR_AHEAD in submission.codes and is_first:

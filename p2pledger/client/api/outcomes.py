@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Self
+from struct import Struct
+from typing import Final, Self
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.messages import Progress, ProgressStatus, Settled
@@ -15,6 +16,9 @@ from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, WHOLE_TRANSACTION,
 from p2pledger.primitives.text.display import html_table
 
 __all__ = ["Outcome", "Refused", "outcomes_of"]
+
+_RECEIPT: Final = Struct(">HH")
+"""A reason code, and the index of the refused operation."""
 
 
 class Refused(P2PLedgerError):
@@ -73,7 +77,7 @@ class Outcome:
     @property
     def ok(self) -> bool:
         """Whether the transaction succeeded."""
-        return self.code == Reason.OK
+        return not self.code
 
     @property
     def reason(self) -> Reason | None:
@@ -115,17 +119,12 @@ def created_record_id(operation: Operation) -> str:
 
 def outcomes_of(message: Settled | Progress) -> tuple[Outcome, ...]:
     """Return one outcome for each transaction of a node's message."""
-    rules = dict(message.rules)
+    rules, ids, height, time_ms = dict(message.rules), message.ids, message.height, message.time_ms
     return tuple(
-        Outcome(
-            message.ids[32 * i : 32 * i + 32],
-            message.height,
-            message.time_ms,
-            int.from_bytes(message.codes[4 * i : 4 * i + 2], "big"),
-            int.from_bytes(message.codes[4 * i + 2 : 4 * i + 4], "big"),
-            rules.get(i, ""),
-        )
-        for i in range(len(message.ids) // 32)
+        [
+            Outcome(ids[32 * at : 32 * at + 32], height, time_ms, code, operation, rules.get(at, ""))
+            for at, (code, operation) in enumerate(_RECEIPT.iter_unpack(message.codes))
+        ]
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -17,7 +17,7 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.market.calendars import CashTolerance
-    from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct, Leg
+    from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
     from p2pledger.primitives.responses.matching import DefaultCalendar, OwnSides, SideStatus
     from p2pledger.primitives.schema.forms import Operation
 
@@ -62,7 +62,7 @@ class SideDefaults:
         if not isinstance(operation, Instruct):
             return operation
         stated = None if fields.get("calendar") is None else operation.calendar
-        calendar, money = await self.read_market(client, operation.legs, stated)
+        calendar, money = await self.read_market(client, [leg.asset for leg in operation.legs], stated)
         if operation.origin is Origin.VENUE or operation.leg_count != len(operation.legs):
             return replace(operation, calendar=calendar)
         return build_side(
@@ -82,15 +82,15 @@ class SideDefaults:
             otc=operation.otc,
         )
 
-    async def read_market(self, client: Queries, legs: Sequence[Leg], calendar: str | None) -> tuple[str, bytes]:
-        """Return a side's calendar, and its only money or none.
+    async def read_market(self, client: Queries, assets: Iterable[bytes], calendar: str | None) -> tuple[str, bytes]:
+        """Return the calendar of a side with these assets, and its only money or none.
 
         If ``calendar`` is None, it is that of the security's register.
         """
-        assets = {leg.asset: await self._read_asset(client, leg.asset) for leg in legs}
+        read = {asset: await self._read_asset(client, asset) for asset in assets}
         if calendar is None:
-            calendar = next((each.name for each in assets.values() if each.is_security), "")
-        monies = [asset for asset, found in assets.items() if not found.is_security]
+            calendar = next((each.name for each in read.values() if each.is_security), "")
+        monies = [asset for asset, found in read.items() if not found.is_security]
         return calendar, monies[0] if len(monies) == 1 else b""
 
     async def _read_asset(self, client: Queries, asset: bytes) -> DefaultCalendar:

@@ -6,7 +6,7 @@ distinct text of a column is parsed once, and each name, market and key is read 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
 from typing import Any, Final
 
@@ -64,7 +64,7 @@ _COLUMNS: Final = (*_REQUIRED, *_IF_EMPTY)
 _ACCOUNTS: Final = ("by", "seller", "buyer", "counterparty", "venue")
 _ASSET_OF: Final = {"quantity": "security", "amount": "money", "tolerance": "money"}
 _ROWS_AT_ONCE: Final = 1_024
-"""The most rows that are built without yielding to the event loop."""
+"""The most rows that are parsed without yielding to the event loop."""
 
 
 class SideTable:
@@ -72,35 +72,49 @@ class SideTable:
 
     def __init__(self, columns: Mapping[str, list[Any]], client: Client, resolver: Resolver, say: NoteCallback) -> None:
         self._client, self._resolver, self._say = client, resolver, say
-        self._count = max(map(len, columns.values()), default=0)
+        self.count = max(map(len, columns.values()), default=0)
         for name in columns:
             if name not in _COLUMNS:
                 hint = suggest_closest(str(name), _COLUMNS) or f"The columns are {', '.join(_COLUMNS)}"
                 raise InvalidInput(f"there is no column {name!r}", hint=hint, code="unknown_field")
         self._cells = {name: read_cells(name, values) for name, values in columns.items()}
-        for name in _REQUIRED if self._count else ():
+        for name in _REQUIRED if self.count else ():
             if name not in columns or "" in self._cells[name]:
                 where = f"row {self._cells[name].index('') + 1}" if name in columns else ""
                 hint = "Write 0 for a delivery free of payment" if name == "amount" else ""
                 raise InvalidInput(f"field {name} is missing", where=where, hint=hint, code="missing_field")
-        self._texts = {cell for name in _ACCOUNTS for cell in self._cells.get(name, ()) if cell and type(cell) is str}
+        self._texts = {x for name in _ACCOUNTS for x in set(self._cells.get(name, ())) if x and type(x) is str}
+        self._values: dict[str, list[Any]] = {}
+        self._markets: dict[tuple[bytes, bytes, str | None], tuple[str, bytes, list[CashTolerance]]] = {}
+        """The calendar, the money and the tolerances, by a row's security, paid money and stated calendar."""
+        self._keys: dict[bytes, list[Keypair]] = {}
 
-    async def prepare(self) -> list[TransactionIntent]:
-        """Return a transaction for each row. It only reads, and may be repeated."""
-        return await self._resolver.run(self._prepare, self._texts, to_sign=True) if self._count else []
+    async def prepare(self) -> None:
+        """Parse and check every row, and read all that ``build`` needs. It only reads, and may be repeated."""
+        if self.count:
+            await self._resolver.run(self._prepare, self._texts, to_sign=True)
 
-    async def _prepare(self, names: Names) -> list[TransactionIntent]:
+    def build(self, rows: range) -> list[TransactionIntent]:
+        """Return a transaction for each of some rows. This cannot fail, so it runs while earlier rows travel."""
+        return [
+            TransactionIntent((side,), side.by, self._keys[side.by], item=at)
+            for at, side in zip(rows, self._build_sides(rows), strict=True)
+        ]
+
+    async def _prepare(self, names: Names) -> None:
         names = await names_with_accounts(self._client, names, [x for x in self._texts if is_prefix(x.strip())])
         parsers = {name: _column_parser(name, replace(names, say=self._say)) for name in self._cells}
-        defaults, sides = SideDefaults(), list[Instruct]()
-        for start in range(0, self._count, _ROWS_AT_ONCE):
-            values = self._parse(parsers, range(start, min(start + _ROWS_AT_ONCE, self._count)))
-            await self._build(values, defaults, sides)
+        values = self._values = {name: [] for name in _COLUMNS}
+        for start in range(0, self.count, _ROWS_AT_ONCE):
+            for name, parsed in self._parse(parsers, range(start, min(start + _ROWS_AT_ONCE, self.count))).items():
+                values[name] += parsed
             await trio.lowlevel.checkpoint()
-        if placed := next((side for side in sides if side.venue or side.otc), None):
-            await require_places_in_force(self._client, placed)
-        keys = await self._find_keys([side.by for side in sides], names)
-        return [TransactionIntent((side,), side.by, keys[side.by], item=at) for at, side in enumerate(sides)]
+        self._require_counterparties()
+        await self._read_markets()
+        placed = next((at for at, venue in enumerate(values["venue"]) if venue or values["otc"][at]), None)
+        if placed is not None:
+            await require_places_in_force(self._client, next(self._build_sides(range(placed, placed + 1))))
+        self._keys = await self._find_keys(values["by"], names)
 
     def _parse(self, parsers: Mapping[str, Callable[[Cell, bytes], Any]], rows: range) -> dict[str, list[Any]]:
         """Return the values of some rows, by column. Amounts come last, since they need their assets."""
@@ -116,22 +130,31 @@ class SideTable:
             values[name] = parsed
         return values
 
-    async def _build(self, values: Mapping[str, list[Any]], defaults: SideDefaults, sides: list[Instruct]) -> None:
-        markets: dict[tuple[bytes, bytes, str | None], tuple[str, bytes, list[CashTolerance]]] = {}
-        for row in zip(*(values[name] for name in _COLUMNS), strict=True):
+    def _rows(self, *columns: str) -> Iterator[tuple[Any, ...]]:
+        return zip(*(self._values[name] for name in columns), strict=True)
+
+    def _require_counterparties(self) -> None:
+        for at, (counterparty, by, seller, buyer) in enumerate(self._rows("counterparty", "by", "seller", "buyer")):
+            if not (counterparty or by in (seller, buyer)):
+                where, why = f"row {at + 1}", "by is neither the seller nor the buyer"
+                raise InvalidInput("field counterparty is missing", where=where, why=why, code="missing_field")
+
+    async def _read_markets(self) -> None:
+        defaults, rows = SideDefaults(), self._rows("security", "amount", "money", "calendar")
+        for key in dict.fromkeys((security, money if amount else b"", name) for security, amount, money, name in rows):
+            security, money, stated = key
+            calendar, cash = await defaults.read_market(self._client, filter(None, (security, money)), stated)
+            self._markets[key] = calendar, cash, await defaults.read_tolerances(self._client, calendar)
+
+    def _build_sides(self, rows: range) -> Iterator[Instruct]:
+        for row in zip(*(self._values[name][rows.start : rows.stop] for name in _COLUMNS), strict=True):
             by, own_reference, seller, buyer, security, quantity, amount, trade_day, settle_day = row[:9]
             money, counterparty, reference, calendar, tolerance, venue, otc = row[9:]
-            if not (counterparty or by in (seller, buyer)):
-                where, why = f"row {len(sides) + 1}", "by is neither the seller nor the buyer"
-                raise InvalidInput("field counterparty is missing", where=where, why=why, code="missing_field")
             legs = [Leg(seller, buyer, security, quantity)]
             if amount:
                 legs.append(Leg(buyer, seller, money, amount))
-            if (key := (security, amount and money, calendar)) not in markets:
-                calendar, cash = await defaults.read_market(self._client, legs, calendar)
-                markets[key] = calendar, cash, await defaults.read_tolerances(self._client, calendar)
-            calendar, cash, tolerances = markets[key]
-            side = build_side(
+            calendar, cash, tolerances = self._markets[security, money if amount else b"", calendar]
+            yield build_side(
                 by,
                 counterparty or (buyer if by == seller else seller),
                 legs,
@@ -146,7 +169,6 @@ class SideTable:
                 venue=venue,
                 otc=otc,
             )
-            sides.append(side)
 
     async def _find_keys(self, senders: list[bytes], names: Names) -> dict[bytes, list[Keypair]]:
         keys = {}

@@ -78,6 +78,8 @@ def _columns_of_records(records: Sequence[Any]) -> dict[str, list[Any]]:
 
 def read_cells(name: str, values: Sequence[Any]) -> list[Cell]:
     """Convert a column's values. Raises InvalidInput, naming the row, for one that is inexact or has no meaning."""
+    if set(map(type, values)) == {str}:
+        return list(values)
     cells: list[Cell] = []
     try:
         for value in values:

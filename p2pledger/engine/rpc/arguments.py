@@ -35,20 +35,21 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     """
 
     @cache
-    def parameter_checkers() -> tuple[Signature, dict[str, Any], list[str]]:
+    def parameter_checkers() -> tuple[Signature, dict[str, Any], list[str], set[str]]:
         """Read the annotations at the first call. The return type is omitted, so it need not be imported."""
         parameters = {name: hint for name, hint in method.__annotations__.items() if name != "return"}
         holder = SimpleNamespace(__annotations__=parameters)
         known = signature(method)
         positional = [name for name, each in known.parameters.items() if each.kind < each.VAR_POSITIONAL]
         hints = get_type_hints(holder, unwrap(method).__globals__, include_extras=True)
-        return known, {name: _checker(hint) for name, hint in hints.items()}, positional
+        checkers = {name: _checker(hint) for name, hint in hints.items()}
+        return known, checkers, positional, {name for name, check in checkers.items() if not check("")}
 
     @wraps(method)
     async def check_and_call(*given: _P.args, **named: _P.kwargs) -> _T:
-        known, checkers, positional = parameter_checkers()
+        known, checkers, positional, takes_text = parameter_checkers()
         for name, value in (*zip(positional, given, strict=False), *named.items()):
-            if name not in checkers:
+            if name not in checkers or (type(value) is str and name in takes_text):
                 continue
             if type(value) is not str and convert_argument(value) is not value:
                 return await _call_converted(check_and_call, given, named)
