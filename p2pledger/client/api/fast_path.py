@@ -36,7 +36,7 @@ from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.parser import try_parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
@@ -190,10 +190,13 @@ class FastPath:
     async def _complete_sides(
         self, calls: Sequence[PlainCall], prepared: list[PreparedCall | None], defaults: SideDefaults
     ) -> None:
-        for call, built in zip(calls, prepared, strict=True):
-            for at, (name, fields) in enumerate(call):
-                if name == "instruct" and built:
-                    built.operations[at] = await defaults.apply(self._client, built.operations[at], fields)
+        for number, (call, built) in enumerate(zip(calls, prepared, strict=True)):
+            try:
+                for at, (name, fields) in enumerate(call):
+                    if name == "instruct" and built:
+                        built.operations[at] = await defaults.apply(self._client, built.operations[at], fields)
+            except InvalidInput:  # The general path raises it again, for this caller alone.
+                prepared[number] = None
 
     async def _read_books(self, books: set[str], lookups: Lookups) -> dict[str, BookLine | None]:
         from p2pledger.primitives.responses.trading import BookLine
