@@ -45,7 +45,7 @@ ROW_NAMES: Final = {
 }
 """The name of each kind of row in a shared table, such as ``retired_ids``."""
 
-_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REGISTERS, Table.PARAMETERS)
+_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REGISTERS, Table.PARAMETERS, Table.DRAFTS)
 """The tables that determine whether a network is closed, and which keys belong to members, supervisors and guests."""
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500

@@ -16,6 +16,7 @@ from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 if TYPE_CHECKING:
     from p2pledger.client.access.access_settings import AccessSetting
     from p2pledger.client.access.founding import FoundingFile
+    from p2pledger.client.access.network_file import NetworkFile
 
 __all__ = ["app", "write_new"]
 
@@ -37,6 +38,10 @@ def draft(
         str, typer.Option("--profile", help="The profile: consortium, private or public.")
     ] = "consortium",
     engine: Annotated[str, typer.Option("--engine", help="The consensus engine; by default the profile's.")] = "",
+    signer: Annotated[
+        Path | None,
+        typer.Option("--sign", metavar="DIRECTORY", help="Also sign it with this founder's keys, as 'sign' does."),
+    ] = None,
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
     access: Annotated[
@@ -72,7 +77,10 @@ def draft(
     head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
     founding = FoundingFile.make(head, parameters, members)
     confirm(_risks(founding), is_accepted=accept_risk)
+    signature = _signature(founding, signer) if signer else None
     write_new(file, founding.annotated_text.encode())
+    if signature:
+        write_new(*signature)
     _show(founding, file, as_json)
     if access == "open" and founding.profile != "public" and any(one.remedy for one in _access(founding)):
         say("recommended: for real use, draft it with --access restricted (see 'p2pledger docs running-a-network')")
@@ -109,12 +117,11 @@ def sign(
     Example: p2pledger network genesis sign founding.toml -d alpha
     """
     from p2pledger.client.access.founding import FoundingFile
-    from p2pledger.client.access.institution import Institution
 
-    founding, institution = FoundingFile.load(file), Institution.load(directory)
+    founding = FoundingFile.load(file)
     confirm(_risks(founding), is_accepted=accept_risk)
-    out = out or Path(f"{institution.card.name}.signature")
-    write_new(out, founding.sign_as_founder(institution.card, institution.keypairs()).encode())
+    default, signature = _signature(founding, directory)
+    write_new(out := out or default, signature)
     _show(founding, out, as_json)
     say(f"next: send {out} to whoever runs 'p2pledger network genesis assemble'")
 
@@ -134,14 +141,20 @@ def assemble(
     \b
     Example: p2pledger network genesis assemble founding.toml *.signature
     """
+    founding, network = assemble_network(file, signatures)
+    write_new(out, network.encode())
+    _show(founding, out, as_json)
+    say(f"next: send {out} to all founders; each runs 'p2pledger node join'")
+
+
+def assemble_network(file: Path, signatures: list[Path] | None) -> tuple[FoundingFile, NetworkFile]:
+    """Return a founding file and its network file, if every founder has signed it."""
     from p2pledger.client.access.founding import FoundingFile, Signature, verify_founder_signatures
     from p2pledger.client.access.network_file import NetworkFile
 
     founding = FoundingFile.load(file)
     signed = verify_founder_signatures(founding, [Signature.load(path) for path in signatures or ()])
-    write_new(out, NetworkFile.from_founding(founding, signed).encode())
-    _show(founding, out, as_json)
-    say(f"next: send {out} to all founders; each runs 'p2pledger node join'")
+    return founding, NetworkFile.from_founding(founding, signed)
 
 
 def write_new(path: Path, data: bytes) -> None:
@@ -156,6 +169,15 @@ def write_new(path: Path, data: bytes) -> None:
             raise InvalidInput(
                 f"{path} exists already", hint="Delete it, or choose another file", code="exists"
             ) from None
+
+
+def _signature(founding: FoundingFile, directory: Path) -> tuple[Path, bytes]:
+    """Return the default path and the content of a founder's signature file."""
+    from p2pledger.client.access.institution import Institution
+
+    institution = Institution.load(directory)
+    signature = founding.sign_as_founder(institution.card, institution.keypairs())
+    return Path(f"{institution.card.name}.signature"), signature.encode()
 
 
 def _risks(founding: FoundingFile) -> list[str]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.operating.genesis import write_new
+from p2pledger.cli.operating.genesis import assemble_network, write_new
 from p2pledger.cli.operating.keys import ModuleOption, TokenOption, token_of
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption, MetricsOption
 from p2pledger.cli.output import command, emit, listing, say
@@ -100,7 +100,13 @@ def init(
 @app.command()
 @command
 def join(
-    file: Annotated[Path, typer.Argument(help="The network file.")],
+    file: Annotated[Path, typer.Argument(help="The network file, an invitation, or the founding file.")],
+    signatures: Annotated[
+        list[Path] | None, typer.Argument(help="After a founding file, the signature files of all founders.")
+    ] = None,
+    name: Annotated[
+        str, typer.Option("--name", help="First create a client with this name and its key, such as a clerk.")
+    ] = "",
     genesis_hash: Annotated[
         str,
         typer.Option("--genesis-hash", metavar="HEX", help="Refuse a network file whose genesis has a different hash."),
@@ -125,11 +131,18 @@ def join(
 ) -> None:
     """Install a network's genesis and addresses. For a new member, also write the proposal that admits it.
 
+    With an invitation, also accept the registration that it offers.
+
     \b
-    Example: p2pledger node join network.json -d alpha
+    Examples: p2pledger node join network.json -d alpha
+              p2pledger node join founding.toml *.signature -d alpha
+              p2pledger node join Carla.invitation -d carla
     """
+    from p2pledger.cli.operating.invited import accept, load_or_make_client
     from p2pledger.cli.proofs.verify import known_hash
+    from p2pledger.client.access.directory import CARD_FILE
     from p2pledger.client.access.institution import Institution
+    from p2pledger.client.access.invitations import Invitation
     from p2pledger.client.access.network_file import NetworkFile
     from p2pledger.cluster.admitting import write_admission
     from p2pledger.engine.directory.config import GENESIS_FILE, load_config
@@ -137,7 +150,9 @@ def join(
     from p2pledger.engine.storage.tables import CHAIN_FILE
     from p2pledger.primitives.errors import InvalidInput
 
-    institution, network = Institution.load(directory), NetworkFile.load(file)
+    is_founding = bool(signatures) or file.suffix == ".toml"
+    network = assemble_network(file, signatures)[1] if is_founding else NetworkFile.load(file)
+    invitation = None if is_founding else Invitation.load(file)
     found = network.genesis.hash
     if genesis_hash and known_hash(genesis_hash, directory) != found:
         raise InvalidInput(f"this file has the genesis {found.hex()}", where=str(file), code="wrong_network")
@@ -152,6 +167,7 @@ def join(
     if trusted_block and parse_trusted_block(trusted_block) != (header and (header.height, header.id)):
         hint = "Ask the member for a new file from 'p2pledger node invite', and for the block that it prints"
         raise InvalidInput(f"this file pins {pinned or 'no block'}", where=str(file), hint=hint, code="untrusted_chain")
+    institution = load_or_make_client(directory, name, invitation)
     settings: dict[str, Any] = {"from_snapshot": True} if from_snapshot else {}
     if keep is not None:
         settings["keep_blocks"] = keep
@@ -163,11 +179,11 @@ def join(
             warn(f"--from-snapshot has no effect while {CHAIN_FILE} holds blocks")
         if before.degree not in (0, network.degree):
             warn(f"degree is now {network.degree}, as in the network file, and no longer {before.degree}")
-        for name in ("address", "region"):
-            if getattr(institution.card, name) != (announced := getattr(before, name)):
-                warn(f"the {name} in card.toml is not used: the node takes {announced!r} from config.json")
+        for setting in ("address", "region"):
+            if getattr(institution.card, setting) != (announced := getattr(before, setting)):
+                warn(f"the {setting} in card.toml is not used: the node takes {announced!r} from config.json")
     institution = Institution.load(directory)
-    proposal = write_admission(institution, say=say)
+    proposal = None if invitation or name else write_admission(institution, say=say)
     card = institution.card
     named = [network.genesis.validator_set, *(restart.validators for restart in network.genesis.restarts)]
     for one in institution.contacts():
@@ -184,11 +200,14 @@ def join(
         genesis_hash=found.hex(),
         trusted_block=pinned,
         proposal=proposal and str(proposal),
+        **({"registration": accept(invitation, institution)} if invitation else {}),
     )
     if not genesis_hash:
         say("compare the genesis hash with a member's, over a separate channel")
     if pinned and not trusted_block:
         say("compare the trusted block with the inviting member's, over a separate channel")
+    if name and not invitation:
+        say(f"next: send {directory / CARD_FILE} to your firm, or to whoever will invite you")
     _say_next(institution, proposal)
 
 

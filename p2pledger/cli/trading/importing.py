@@ -317,8 +317,9 @@ def _print(report: Report) -> None:
         drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
         print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))
         say("Each signer runs 'p2pledger draft list WHO' and 'p2pledger draft sign ID WHO'. Then import again.")
-        if report.tables["parties"].drafted:
-            say("A new party cannot connect yet, so it signs a file instead: see 'p2pledger docs investors'.")
+    if report.invitations:
+        print(table(("party", "invitation"), list(report.invitations.items())[:_MAX_DRAFTS_SHOWN]))
+        say("Send each new party its invitation. It accepts with 'p2pledger node join FILE', and needs no other step.")
     for request, count in report.approvals.items():
         print(f"in approval request {request}: {counted(count, 'step')}")
         say(f"next: a colleague runs 'p2pledger account approval show {request[:16]}', then 'approve' or 'reject'")

@@ -247,16 +247,19 @@ class PostedDrafts:
         has_ended = line.status in ("declined", "expired") or (line.status == "executed" and not line.missing)
         if has_ended and line.id == identifier:
             return PostedDraft(line, (), self.names)
-        try:
-            post = _to_post_operation(line)
-            fits = line.status == "open" and post.id == line.id == identifier
-        except ValueError:
-            fits = False
-        if not fits:
-            raise PeerFault(
-                "the node's draft does not match its identifier", hint="Ask another node", code="other_draft"
-            )
-        return PostedDraft(line, tuple(map(decode_operation, post.operations)), self.names)
+        return PostedDraft(line, verified_operations(line, identifier), self.names)
+
+
+def verified_operations(line: DraftLine, identifier: bytes) -> tuple[Operation, ...]:
+    """Return an open draft's operations. Raises PeerFault unless they are those that its identifier commits to."""
+    try:
+        post = _to_post_operation(line)
+        fits = line.status == "open" and post.id == line.id == identifier
+    except ValueError:
+        fits = False
+    if not fits:
+        raise PeerFault("the node's draft does not match its identifier", hint="Ask another node", code="other_draft")
+    return tuple(map(decode_operation, post.operations))
 
 
 def _to_post_operation(line: DraftLine) -> PostDraft:

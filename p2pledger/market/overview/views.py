@@ -31,7 +31,7 @@ from p2pledger.market.overview import (
 from p2pledger.market.reading import budget
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.guests import GUEST_VIEWS
+from p2pledger.market.reading.guests import GUEST_VIEWS, INVITED_VIEWS
 from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
@@ -137,6 +137,8 @@ def view(
 def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
     """Return the response of a view, within the row budget. Every view of a node or an HTTP server runs here."""
     if read.scope.is_guest and AUDIENCES[name] not in (Tells.OWN, Tells.NAMED) and name not in GUEST_VIEWS:
+        raise read.scope.refusal(f"the view {name}")
+    if read.scope.is_invited and name not in INVITED_VIEWS:
         raise read.scope.refusal(f"the view {name}")
     count, respond = VIEWS[name]
     fields = Fields(arguments, what=f"view {name}", count=count)

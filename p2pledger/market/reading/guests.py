@@ -3,6 +3,8 @@
 A guest reads under the rules of a closed network (``readers.py``), also where members read everything. Of the data that
 a closed network shares among all members, it gets only the entries of the lists below: the terms of instruments and
 events, and what a client needs to sign and follow a transaction. So new shared data is denied until it is listed.
+
+An *invited* guest is not registered yet (``serving/members.py``). It reads only what it needs to sign its registration.
 """
 
 from __future__ import annotations
@@ -44,6 +46,11 @@ GUEST_IDENTIFIERS: Final = frozenset(
     }
 )
 """The kinds of record that a guest finds by a prefix under the kind's own rule. Of others it must be a side."""
+
+INVITED_QUERIES: Final = frozenset({"party", "rows", "view"})
+"""The market's queries. Those of the engine are as for any guest."""
+INVITED_VIEWS: Final = frozenset({"posted_draft"})
+INVITED_TABLES: Final = frozenset({Table.PARAMETERS, Table.RULES, Table.VALIDATORS})
 
 
 def admits_guests(books: Books) -> bool:

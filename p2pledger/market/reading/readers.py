@@ -62,7 +62,7 @@ from p2pledger.market.conditions.parties import (
     holder_of,
     party_named,
 )
-from p2pledger.market.reading.guests import GUEST_TABLES, may_have_guests
+from p2pledger.market.reading.guests import GUEST_TABLES, INVITED_TABLES, may_have_guests
 from p2pledger.market.reading.member_keys import MemberKeys
 from p2pledger.market.reading.redaction import Redacted, Unlisted
 from p2pledger.primitives.chain.genesis import Genesis
@@ -254,6 +254,8 @@ class Reader:
 
     def require_table(self, table: int) -> None:
         """Raise NotEntitled for a table whose rows nobody gets, even in an open network."""
+        if self.is_invited and table not in INVITED_TABLES:
+            raise self.refusal(f"table {table}")
         if table in _PRIVATE:
             raise NotEntitled(f"table {table} can be read only through the view look_through, by entitled readers")
 
@@ -330,6 +332,8 @@ class Reader:
             return NotEntitled(f"an anonymous reader may not read {what} in this closed network")
         if self.is_withdrawn:
             return NotEntitled(f"{self.name} may not read {what} with this key, which is not one of its current keys")
+        if self.is_invited:
+            return NotEntitled(f"an invited account may not read {what} before it is registered")
         if self.is_guest:
             name = self.name or self.key.hex()[:16]
             return NotEntitled(f"{name} may not read {what}. A party that is not a member reads only its own business")
@@ -345,6 +349,13 @@ class Reader:
     def parties(self) -> list[bytes]:
         """Return the party accounts that match the session's name and that the session's key can sign for."""
         return list(filter(self.signs_for, dict.fromkeys(self._named())))
+
+    @cached_property
+    def is_invited(self) -> bool:
+        """Whether the reader is a guest whose account is not a party yet."""
+        if not self.is_guest or not (accounts := self.parties()):
+            return False
+        return all(party_named(self._books, each) is None for each in accounts)
 
     @property
     def is_withdrawn(self) -> bool:

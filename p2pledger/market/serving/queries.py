@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.rows import AffirmationRow, Instructio
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
+from p2pledger.market.reading.guests import INVITED_QUERIES
 from p2pledger.market.reading.readers import Reader, is_private_row
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.messages import Answer, Query
@@ -136,6 +137,7 @@ def _has_due_tasks(state: FinalState) -> bool:
 def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[], answers.Reply], int]:
     """Return the function that answers a market query, and the query's estimated cost in microseconds."""
     height, version = state.final_height, state.final_version
+    _require_registered(reader, query)
     if query.kind in _OF_STATES:
         return partial(_about, _Fixed(height, version), query, reader), 1
     if query.kind == CHECK_QUERY:
@@ -165,7 +167,16 @@ def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Ans
     return answer_or_refuse(query, lambda: _about(state, query, reader))
 
 
+def _require_registered(reader: Reader, query: Query) -> None:
+    """Raise NotEntitled if the reader is only invited, and does not need this query to accept."""
+    if reader.is_invited:
+        is_of_others = query.kind == "party" and list(query.arguments) != reader.parties()
+        if is_of_others or query.kind not in INVITED_QUERIES:
+            raise reader.refusal("other parties" if is_of_others else f"the query {query.kind}")
+
+
 def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
+    _require_registered(reader, query)
     count, respond = _OF_STATES[query.kind]
     if query.kind == "rows" and query.arguments[count:] in ((True,), (8,), (9,)):
         fields = Fields(query.arguments[:count], what="query rows", count=count)

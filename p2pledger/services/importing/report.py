@@ -183,7 +183,7 @@ class Report:
     not understood, by the table of a mapping's ``values`` that can translate them. ``problem_groups`` has the problems
     by cause, for up to 100 causes. ``approvals`` has the approval requests of a clerk's rows, each with their number.
     ``discrepancies`` has the first 1,000 of ``discrepancy_count``, which do not affect ``ok``. ``paired`` has up to
-    1,000 rows.
+    1,000 rows. ``invitations`` has the path of a file for each new party that has yet to accept its registration.
     """
 
     is_valid: bool
@@ -206,6 +206,7 @@ class Report:
     discrepancies: tuple[Discrepancy, ...] = ()
     discrepancy_count: int = 0
     paired: tuple[PairedRow, ...] = ()
+    invitations: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def ok(self) -> bool:

@@ -29,6 +29,7 @@ from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.holdings import Holdings
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, SETTLED, Options
+from p2pledger.services.importing.invitations import write_invitations
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, PartialMarket, Position
 from p2pledger.services.importing.reading import Files, stage
@@ -115,6 +116,8 @@ async def import_market(
                         market, staging, is_dry_run=dry_run, timeout_s=timeout_s
                     )
                     report = await _Run(market, staging, sender, progress, options, format).run()
+                    if report.tables["parties"].drafted and not dry_run:
+                        report = replace(report, invitations=await write_invitations(market))
             except (TimedOut, ConnectionLost) as error:
                 error.hint = "Run the same import again: it continues, and enters no row twice"
                 raise
@@ -174,7 +177,7 @@ class _Run:
         self, market: Market, staging: Staging, sender: Sender, progress: Progress, options: Options, format: Format
     ) -> None:
         self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
-        self._standing, self._holdings = Standing(market, staging), Holdings(market, staging, format)
+        self._standing, self._holdings = Standing(market, staging, sender), Holdings(market, staging, format)
         self._trades = Trades(market, staging, progress, options, format)
         self._is_correcting = options.correct
         self._missing: list[Discrepancy] = []

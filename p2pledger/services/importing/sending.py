@@ -17,15 +17,18 @@ from typing import Final, NamedTuple
 
 import trio
 
+from p2pledger.client.access.invitations import find_registration
 from p2pledger.client.api.bundling import sign_transactions
 from p2pledger.client.api.client import Outcome, Refused, RequestFailed
 from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.client.api.posted import verified_operations
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.opening_holdings import salt_of as salt_of
+from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import DAY_MS
@@ -108,7 +111,7 @@ class Sender:
                     if line.by == account and line.status in ("open", "declined"):
                         self._posted[bytes.fromhex(line.salt)].append(line)
                         self._open[account] += line.status == "open"
-                    elif line.status == "open" and line.about[0] in ("instruct", "register_account"):
+                    elif line.status == "open" and line.about[0] in ("instruct", "register_account", "register_party"):
                         if line.by not in self._market.own and account in (*line.signed, *line.missing):
                             self._asked[bytes.fromhex(line.salt)].append(replace(line, missing=(account,)))
                 if not (after := page.next):
@@ -159,6 +162,11 @@ class Sender:
             return job._replace(
                 salt=theirs.id[:16], operations=(ExecuteDraft(theirs.id, here[0]), *job.operations), signers=tuple(here)
             )
+        if theirs and here and isinstance(job.operations[0], RegisterParty):  # The party has yet to accept.
+            if here[0] in theirs.signed:
+                self._note(job, theirs.id, missing)
+                return None
+            return job._replace(operations=(SignDraft(theirs.id, here[0]),), signers=(here[0],), missing=missing)
         for line in sorted(self._posted.pop(job.salt, ()), key=lambda line: line.status != "open"):
             if (
                 not missing
@@ -214,6 +222,8 @@ class Sender:
             for (job, _), outcome in zip(signed, outcomes, strict=True):
                 if outcome.code == Reason.EXPIRED and attempts_left:
                     expired.append(job)
+                elif isinstance(signature := job.operations[0], SignDraft) and outcome.ok:
+                    self._note(job, signature.draft, job.missing)
                 elif not isinstance(post := job.operations[0], PostDraft):
                     done(job, outcome)
                 elif outcome.ok:
@@ -258,6 +268,12 @@ class Sender:
             for each in line.operations if line.status == "open" else ():
                 if isinstance(operation := decode_operation(bytes.fromhex(each)), Instruct):
                     yield line, operation
+
+    def registrations_by_others(self, salt: bytes) -> Iterator[tuple[bytes, RegisterParty]]:
+        """Yield the registrations that other parties have drafted for a row, each after its poster."""
+        for line in self._asked.get(salt, ()):
+            if registration := find_registration(verified_operations(line, line.id)):
+                yield line.by, registration
 
     def drafted_by_others(self, salt: bytes, operations: Sequence[Operation]) -> DraftLine | None:
         for line in self._asked.get(salt, ()):

@@ -15,8 +15,9 @@ import trio
 from p2pledger.client.access.keyfiles import KeyFile, key_path
 from p2pledger.client.api.client import AssetLine, Outcome
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
-from p2pledger.primitives.chain.transactions import Define, Open
+from p2pledger.primitives.chain.transactions import Define, Open, Pay
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.instruments import is_valid_currency
 from p2pledger.primitives.market.lookalikes import is_valid_name
@@ -43,11 +44,13 @@ from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 from p2pledger.services.importing.vocabulary import FACE
 
 _MAX_DECIMALS: Final = 18
+_INVITED_FEES: Final = 4
+"""Accepting an invitation takes up to two operations. The rest allows for a second attempt, or a higher fee."""
 
 
 class Standing:
-    def __init__(self, market: Market, staging: Staging) -> None:
-        self._market, self._staging = market, staging
+    def __init__(self, market: Market, staging: Staging, sender: Sender) -> None:
+        self._market, self._staging, self._sender = market, staging, sender
         self._skeletons: dict[str, str] = {}
         self._leis: dict[str, str] = {}
         self._keys: list[KeyFile] = []
@@ -118,16 +121,38 @@ class Standing:
         if lei and self._leis.setdefault(lei, name) != name:
             raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
         sponsor = await self._sponsor(sponsor_name, roles, is_customer=any(broker))
-        key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else self._key(name)
-        policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), self.salt(name)
-        opener = market.own[0]
-        account = opened_account_id(opener, salt, policy.values())
-        numbers = tuple(sorted(RoleNumber[role.name] for role in roles))
+        key = market.keypairs.get(bytes.fromhex(public_key))
+        salt, numbers = self.salt(name), tuple(sorted(RoleNumber[role.name] for role in roles))
+        if not (account := self._drafted_account(name, bytes.fromhex(public_key), broker[0] if broker else "")):
+            key = key if public_key else self._key(name)
+            account = self._plan_account(row, salt, key.public_key if key else bytes.fromhex(public_key), bool(key))
         registration = RegisterParty(sponsor, account, name, lei, country, numbers)
-        self._openings.append(Job(row, b"", (Open(opener, salt, policy),), (opener,)))
         self._registrations.append(Job(row, salt, (registration,), (sponsor, account), (sponsor,)))
         market.add_party(DirectoryLine(account, name, tuple(roles), lei, country, account), key)
         return market.listed.add(account)
+
+    def _drafted_account(self, name: str, public_key: bytes, broker: str) -> bytes:
+        """Return the account that another party's import has opened for a row, and asks us to register.
+
+        Anybody can post a draft with this name. So it counts only if the account was opened for the row's key or,
+        if the row has none, by the row's broker.
+        """
+        salt = self.salt(name)
+        for poster, registration in self._sender.registrations_by_others(salt):
+            if public_key:
+                if registration.party == opened_account_id(poster, salt, Policy.of(public_key).values()):
+                    return registration.party
+            elif poster == self._market.known_account(broker):
+                return registration.party
+        return b""
+
+    def _plan_account(self, row: Row, salt: bytes, public_key: bytes, is_key_here: bool) -> bytes:
+        """Plan to open a party's account, and return it. An invited party also gets the money for its fees."""
+        opener, policy, fee = self._market.own[0], Policy.of(public_key), self._market.fee
+        account = opened_account_id(opener, salt, policy.values())
+        payment = (Pay(opener, account, _INVITED_FEES * fee),) if fee and not is_key_here else ()
+        self._openings.append(Job(row, b"", (Open(opener, salt, policy), *payment), (opener,)))
+        return account
 
     def salt(self, name: str) -> bytes:
         """Return the salt of a new party's account."""
@@ -242,7 +267,7 @@ class Standing:
         """Record a row's outcome. ``asset_exists`` counts as present, since a killed run may just have sent it."""
         if outcome.code not in (Reason.OK, Reason.ASSET_EXISTS):
             return self._staging.fail(job.row, "", refusal(outcome))
-        operation = job.operations[0]
+        operation = job.operations[-1 if isinstance(job.operations[0], ExecuteDraft) else 0]
         assert isinstance(operation, RegisterParty | Define | SetFaceValue)
         self._market.absent.discard(operation.party if isinstance(operation, RegisterParty) else operation.asset)
         return self._staging.mark(job.row, State.ENTERED if outcome.ok else State.PRESENT)

@@ -179,7 +179,7 @@ class _Run:
         self, package: Package, choices: _Choices, market: Market, staging: Staging, sender: Sender, progress: Progress
     ) -> None:
         self._package, self._market, self._staging, self._sender = package, market, staging, sender
-        self._choices, self._progress, self._standing = choices, progress, _Standing(market, staging)
+        self._choices, self._progress, self._standing = choices, progress, _Standing(market, staging, sender)
         self._company, self._register, self._has_begun = "", "", False
         self._names: dict[str, str] = {}
         self._assets: dict[str, bytes] = {}

@@ -48,7 +48,8 @@ _MAX_KNOWN_KEYS: Final = 65_536
 def require_route(reader: Reader, resource: Resource) -> None:
     """Raise NotEntitled if the reader is a guest and the route is for members. Views decide that themselves."""
     listed = _READS if resource.method == "GET" else _WRITES
-    if reader.is_guest and resource.path not in listed and not resource.path.startswith("/views/"):
+    is_listed = resource.path in listed or resource.path.startswith("/views/")
+    if reader.is_guest and (reader.is_invited or not is_listed):
         raise reader.refusal(f"{resource.method} {resource.path}")
 
 
