@@ -13,7 +13,10 @@ from tests.forking import command_folder
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 DOCUMENTS = sorted([*REPOSITORY.glob("*.md"), *REPOSITORY.glob("docs/**/*.md")])
-RUN_ELSEWHERE = {"settlement-day.md": "tests/cli/test_settlement_day.py"}
+RUN_ELSEWHERE = {
+    "settlement-day.md": "tests/cli/test_settlement_day.py",
+    "brokers-and-customers.md": "tests/services/web/browser/test_customers.py",
+}
 """Pages whose own test also checks their results."""
 TIME_LIMIT_S = 600
 MARKED_BLOCK = re.compile(r"^<!-- runnable -->\n+```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
