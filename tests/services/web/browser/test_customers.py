@@ -16,6 +16,7 @@ from tests.cluster.institutions.market import Market, market_in
 from tests.documented_commands import REPOSITORY, Command, commands, run_all
 from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import served_apart
+from tests.sizes import FULL_SIZE, sized
 
 pytestmark = pytest.mark.slow
 
@@ -140,13 +141,20 @@ def test_pages_name_the_accounts_that_their_reader_may_know(day, driver):
             page.wait()
             accounts = [day.identifiers[f"{BROKERS[each]}/{each}"] for each in KNOWN[reader]]
             trades = day.market.at(reader, "instruction", "list", "--party", party)["lines"]
-            queries = [f"?{kind}={party}" for kind in ("member", "statement", "decisions", "work")]
-            queries += [f"?work={party}&only=approvals", f"?instrument={SHARE}@CSD"]
-            queries += [*(f"?member={each}" for each in accounts), *(f"?instruction={each['id']}" for each in trades)]
+            queries = [f"?{kind}={party}" for kind in ("member", "statement")]
+            queries += [
+                f"?work={party}&only={queue}" for queue in sized(["open"], full=["open", "breaks", "approvals"])
+            ]
+            queries += [f"?instruction={each['id']}" for each in trades[: sized(1, full=None)]]
+            if FULL_SIZE:
+                queries += [f"?decisions={party}", f"?instrument={SHARE}@CSD", *(f"?member={x}" for x in accounts)]
             read = ""
             for number, query in enumerate(queries):
                 page.go(query)
                 page.picture(f"customers-{reader}-{number}")
+                assert not page.run("return document.querySelector('.failure')?.innerText"), (reader, query)
+                if query.endswith("only=open") and party in BROKERS:
+                    assert f"Ask your broker: {BROKERS[party]}" in page.text()
                 read += (text := page.run("return document.querySelector('main').innerText"))
                 faults += [f"{query[:24]}: {line}" for line in day.faults(reader, text)]
             assert all(f"{BROKERS[customer]}/{customer}" in read for customer in KNOWN[reader])

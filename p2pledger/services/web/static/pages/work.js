@@ -58,7 +58,7 @@ async function act(action, rows) {
 
 /** Reads all open trades at once, so that queues switch instantly. A firm with too many gets the start of one queue. */
 async function readTrades(party, queue) {
-  const read = (only) => allPages("views/open_trades", { party, only, limit: 250 }, MAX_TRADES);
+  const read = (only) => allPages("views/open_trades", { party: party.account, only, limit: 250 }, MAX_TRADES);
   const all = await read("");
   const found = all.more && queue !== "open" ? await read(queue) : all;
   const assets = await lookUp("assets", found.rows.flatMap(({ terms }) => terms.legs.map((leg) => leg.asset)));
@@ -153,7 +153,7 @@ export default async function ({ id, parameters, signal }) {
 
   async function load() {
     const [turn, before] = [++loads, JSON.stringify(trades && rowsOf(queue))];
-    const found = await Promise.all([readTrades(party.account, queue), readRequests(party.account, requests)]);
+    const found = await Promise.all([readTrades(party, queue), readRequests(party.account, requests)]);
     if (turn !== loads) return;
     [trades, requests] = found;
     if (JSON.stringify(rowsOf(queue)) === before) drawControls();
