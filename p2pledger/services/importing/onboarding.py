@@ -229,7 +229,7 @@ async def _register(rows: Sequence[Sequence[str]], directory: Path, dry_run: boo
             file.writelines(csv_lines(("name", "roles", "country", "lei", "sponsor", "public_key"), rows))
         report = await import_market([path], directory, dry_run=dry_run, node=node)
     if not report.ok:
-        why = "; ".join(str(each).replace(folder, "").lstrip("/") for each in report.problems[:3])
+        why = "; ".join(str(each).replace(str(folder), "").lstrip("/") for each in report.problems[:3])
         raise InvalidInput("cannot register the new parties", why=why, code="bad_party")
 
 
