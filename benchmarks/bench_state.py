@@ -53,6 +53,7 @@ from p2pledger.engine.ledger.state_size import memory_bytes
 from p2pledger.engine.server.disk_usage import bytes_on_disk, usage_of
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.lab.bench.interruption import run_script
+from p2pledger.lab.sandbox import Sandbox
 from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.errors import P2PLedgerError
@@ -102,8 +103,8 @@ class Run:
     def memory(self, *, of_index: bool = False) -> str:
         return "{:,} MiB + {:,} mapped".format(*(self.peaks_kib[of_index, kind] // 1_024 for kind in ("Anon", "File")))
 
-    def connect(self):
-        return Client.connect("127.0.0.1", self.node.port, CHAIN.genesis, KEYS[0], name=BROKERS[0])
+    def connect(self, chain: Sandbox = CHAIN, member: str = BROKERS[0]):
+        return Client.connect("127.0.0.1", self.node.port, chain.genesis, chain.keypair(member), name=member)
 
     async def wait_no_open_trades(self, accounts: Iterable[bytes]) -> None:
         """Matched sides settle in later blocks, whose cost belongs to the trade."""

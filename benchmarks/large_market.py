@@ -1,4 +1,4 @@
-"""Writes the directory of a validator with many investors and retained trades, for ``bench_state.py``.
+"""Writes the directory of a validator with many investors and retained trades, for the benchmarks of a large state.
 
 The ledger executes one investor's registration and one settled two-sided trade. Their rows are then copied under
 evenly spread identifiers, straight into a snapshot. The copied trades have no entries in the state's indexes.
@@ -19,7 +19,8 @@ from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.sandbox import Sandbox
-from p2pledger.market.sweep import next_work_ms
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.oversight.verification.offline_chain import FullBlock
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord
 from p2pledger.primitives.chain.transactions import Issue, Open, Operation
@@ -33,13 +34,13 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 BROKERS = ("even", "odd")
 """Each holds the keys of half the investors."""
-_ASSETS = ("EUR@BANK", "DE0001102580@CSD")
-CASH, BOND = map(asset_id, _ASSETS)
-_UNITS, _COPIES_PER_COMMIT = 10**10, 10_000
+ASSETS = ("EUR@BANK", "DE0001102580@CSD")
+CASH, BOND = map(asset_id, ASSETS)
+UNITS, _COPIES_PER_COMMIT = 10**10, 10_000
 
 
 def new_chain() -> Sandbox:
-    return Sandbox(BROKERS, dict.fromkeys(_ASSETS, 1))
+    return Sandbox(BROKERS, dict.fromkeys(ASSETS, 1))
 
 
 def identifier(number: int, count: int) -> bytes:
@@ -59,10 +60,13 @@ def own_sides(seller: bytes, buyer: bytes, day: int, reference: str) -> list[Ins
     return [Instruct(by, salt, Origin.PARTY, other, *terms) for by, other in ((seller, buyer), (buyer, seller))]
 
 
-def _new_rows(chain: Sandbox, operations: Sequence[Operation]) -> list[tuple[Table, bytes, bytes]]:
+def execute_and_list_rows(
+    chain: Sandbox, operations: Sequence[Operation], *signers: str
+) -> list[tuple[Table, bytes, bytes]]:
+    """Execute a transaction of the issuer, and the tasks that it schedules. Return the new rows of business."""
     before = chain.state
-    assert not (refused := chain.execute(chain.build([chain.sign(operations, "issuer", *BROKERS)])).refused()), refused
-    while (due_ms := next_work_ms(chain.state)) is not None:
+    assert not (refused := chain.execute(chain.build([chain.sign(operations, "issuer", *signers)])).refused()), refused
+    while (due_ms := next_due_ms(chain.state)) is not None:
         chain.execute(chain.build(time_ms=max(due_ms, chain.time_ms + 1)))
     tables = (table for table in Table if table not in (Table.REPLAY, Table.SHARED))
     return [(table, key, new) for table in tables for key, old, new in chain.state.changes(before, table) if not old]
@@ -93,26 +97,38 @@ def _copy_pairs(
     return version
 
 
+def add_to_issues(branch: core.Branch, units: int) -> None:
+    """Count the units of copied holdings as issued, in both assets."""
+    for asset in CASH, BOND:
+        row = Asset.decode(branch.get(Table.ASSETS, asset))
+        branch.put(Table.ASSETS, asset, replace(row, issued=row.issued + units).encode())
+
+
 def write_market(directory: Path, investors: int, trades: int) -> None:
     """Write a node that starts from the market's snapshot. ``investors`` must be even."""
     chain, accounts, rows = new_chain(), [], []
-    genesis, issuer = chain.genesis, chain.account("issuer")
+    issuer = chain.account("issuer")
     for number, broker in enumerate(BROKERS):
         policy = Policy.of(chain.keypair(broker).public_key)
         accounts.append(account := account_opened(issuer, bytes(16), policy.values()))
         party = RegisterParty(issuer, account, f"Investor {10**7 + number}", "", "CN", (RoleNumber.INVESTOR,))
-        for operation in Open(issuer, bytes(16), policy), party, *(Issue(one, account, _UNITS) for one in (CASH, BOND)):
-            rows += _new_rows(chain, [operation])
-    trade_rows = _new_rows(chain, instructions(*accounts, chain.time_ms // DAY_MS, bytes(16)))
-    _new_rows(chain, [SetCalendar(issuer, "RT", NO_OFFSET, (), (), 0, 1_440, 0, Lateness.MOVE, real_time=True)])
+        for operation in Open(issuer, bytes(16), policy), party, *(Issue(one, account, UNITS) for one in (CASH, BOND)):
+            rows += execute_and_list_rows(chain, [operation], *BROKERS)
+    trade_rows = execute_and_list_rows(chain, instructions(*accounts, chain.time_ms // DAY_MS, bytes(16)), *BROKERS)
+    execute_and_list_rows(
+        chain, [SetCalendar(issuer, "RT", NO_OFFSET, (), (), 0, 1_440, 0, Lateness.MOVE, real_time=True)], *BROKERS
+    )
     chain.execute(last := chain.build())
     with StateStore().adopt(chain.state).branch() as branch:
-        for asset in CASH, BOND:
-            row = Asset.decode(branch.get(Table.ASSETS, asset))
-            branch.put(Table.ASSETS, asset, replace(row, issued=row.issued + investors * _UNITS).encode())
+        add_to_issues(branch, investors * UNITS)
         version = _copy_pairs(branch.commit(), rows, accounts, investors)
     sides = [key for table, key, _ in trade_rows if table is Table.INSTRUCTIONS]
-    version = _copy_pairs(version, trade_rows, sides, 2 * trades)
+    write_node(directory, chain, last, _copy_pairs(version, trade_rows, sides, 2 * trades))
+
+
+def write_node(directory: Path, chain: Sandbox, last: FullBlock, version: core.Version) -> None:
+    """Write the chain's validator, with a snapshot that gives ``version`` as the state after the last block."""
+    genesis = chain.genesis
     block, keypair, network = Block.decode(last.block), development_keypair(0, "node", "issuer"), genesis.network_id
     write_node_directory(ServerConfig(directory, "issuer"), genesis, keypair, never_voted=False)
     snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=network)
