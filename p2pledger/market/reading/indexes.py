@@ -22,6 +22,7 @@ seeks once in each generation that has entries.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -211,7 +212,8 @@ def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> It
     after = (prefix + start).ljust(PART_KEY_WIDTH, b"\0")
     while pages := state.scan(IndexPage.table, prefix, after, limit):
         for _, data in pages:
-            yield from (entry for entry in _split(index, data) if entry >= start)
+            entries = _split(index, data)
+            yield from entries[bisect_left(entries, start) :]
         after, limit = pages[-1][0], min(2 * limit, 64)
 
 

@@ -4,6 +4,7 @@
 
 #include "market/conditions.h"
 #include "messagepack.h"
+#include "state/memo.h"
 
 enum { OVER_KEY = 80, DEBT_KEY = 81 };
 
@@ -63,7 +64,7 @@ static uint64_t inherited_flags(const struct p2l_state *state, const uint8_t *ac
     return (p2l_account_flags(state, customer) | p2l_account_flags(state, broker)) & ACCOUNT_EXPELLED;
 }
 
-uint64_t p2l_account_flags(const struct p2l_state *state, const uint8_t *account)
+static uint64_t read_flags(const struct p2l_state *state, const uint8_t *account)
 {
     struct p2l_span row;
     struct p2l_reader reader;
@@ -74,6 +75,21 @@ uint64_t p2l_account_flags(const struct p2l_state *state, const uint8_t *account
     if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &flags))
         return UINT64_MAX;
     return may_be_sub_account(row) ? flags | inherited_flags(state, account) : flags;
+}
+
+uint64_t p2l_account_flags(const struct p2l_state *state, const uint8_t *account)
+{
+    struct p2l_resolved_account *resolved = p2l_memo_account(state, account);
+    uint64_t flags;
+    if (resolved != NULL && resolved->has_flags)
+        return resolved->flags;
+    flags = read_flags(state, account);
+    if (resolved != NULL) {
+        resolved = p2l_memo_account(state, account); /* Its customer or broker may have taken the entry. */
+        resolved->flags = flags;
+        resolved->has_flags = 1;
+    }
+    return flags;
 }
 
 static int has_rows_over(const struct p2l_state *state, const uint8_t *prefix, size_t size)

@@ -5,6 +5,7 @@
 #include "allocator.h"
 #include "messagepack.h"
 #include "generated/numbers.h"
+#include "state/memo.h"
 
 #include <stdlib.h>
 
@@ -65,16 +66,27 @@ void p2l_conditions_close(struct p2l_conditions *conditions)
 
 int p2l_holder_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **holder)
 {
+    struct p2l_resolved_account *resolved = p2l_memo_account(state, account);
     struct p2l_span row;
-    struct p2l_reader reader;
+    const uint8_t *owner = NULL;
     *holder = account;
-    if (!p2l_state_get(state, OWNERS, account, &row))
-        return 1;
-    reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 6) && p2l_read_bytes(&reader, 32, holder);
+    if (resolved != NULL && resolved->has_owner) {
+        owner = resolved->owner;
+    } else if (p2l_state_get(state, OWNERS, account, &row)) {
+        struct p2l_reader reader = p2l_reader_over(row);
+        if (!p2l_read_versioned(&reader, 6) || !p2l_read_bytes(&reader, 32, &owner))
+            return 0;
+    }
+    if (resolved != NULL) {
+        resolved->owner = owner;
+        resolved->has_owner = 1;
+    }
+    if (owner != NULL)
+        *holder = owner;
+    return 1;
 }
 
-const uint8_t *p2l_customer_of(const struct p2l_state *state, const uint8_t *account)
+static const uint8_t *read_customer(const struct p2l_state *state, const uint8_t *account)
 {
     uint8_t key[81] = {SUB_ACCOUNT};
     struct p2l_span row;
@@ -85,6 +97,18 @@ const uint8_t *p2l_customer_of(const struct p2l_state *state, const uint8_t *acc
         return NULL;
     reader = p2l_reader_over(row);
     return p2l_read_versioned(&reader, 3) && p2l_read_bytes(&reader, 32, &customer) ? customer : NULL;
+}
+
+const uint8_t *p2l_customer_of(const struct p2l_state *state, const uint8_t *account)
+{
+    struct p2l_resolved_account *resolved = p2l_memo_account(state, account);
+    if (resolved == NULL)
+        return read_customer(state, account);
+    if (!resolved->has_customer) {
+        resolved->customer = read_customer(state, account);
+        resolved->has_customer = 1;
+    }
+    return resolved->customer;
 }
 
 int p2l_beneficial_owner_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **owner)

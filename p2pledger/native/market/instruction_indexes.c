@@ -62,14 +62,21 @@ static int append(struct update *update, struct buffer *buffer, const uint8_t *b
     return 1;
 }
 
+/* memcmp for entries. Their first eight bytes nearly always decide, without a call. */
+static inline int compare_bytes(const uint8_t *one, const uint8_t *other, size_t width)
+{
+    const uint64_t left = p2l_load64(one), right = p2l_load64(other);
+    return left != right ? (left > right) - (left < right) : memcmp(one + 8, other + 8, width - 8);
+}
+
 static int compare_entries(const void *one, const void *other)
 {
-    return memcmp(one, other, ENTRY);
+    return compare_bytes(one, other, ENTRY);
 }
 
 static int compare_generation_entries(const void *one, const void *other)
 {
-    return memcmp(one, other, GENERATION_ENTRY);
+    return compare_bytes(one, other, GENERATION_ENTRY);
 }
 
 static int compare_shares(const void *one, const void *other)
@@ -534,7 +541,7 @@ static void advance(struct walk *walk)
     const struct buffer *changes = walk->changes;
     for (walk->sum = 0; walk->sum == 0 && walk->at < changes->size;) {
         walk->entry = changes->bytes + walk->at;
-        for (; walk->at < changes->size && memcmp(changes->bytes + walk->at, walk->entry, walk->width) == 0;
+        for (; walk->at < changes->size && compare_bytes(changes->bytes + walk->at, walk->entry, walk->width) == 0;
              walk->at += walk->width + 1)
             walk->sum += changes->bytes[walk->at + walk->width] ? 1 : -1;
     }
@@ -630,14 +637,14 @@ static int merge(struct update *update, struct walk *walk, struct p2l_span page,
 {
     const size_t width = walk->width;
     size_t at = 0;
-    for (; walk->entry != NULL && memcmp(walk->entry, bound, width) <= 0; advance(walk)) {
+    for (; walk->entry != NULL && compare_bytes(walk->entry, bound, width) <= 0; advance(walk)) {
         const size_t start = at;
         int64_t count = walk->sum;
-        while (at < page.size && memcmp(page.data + at, walk->entry, width) < 0)
+        while (at < page.size && compare_bytes(page.data + at, walk->entry, width) < 0)
             at += width;
         if (!append(update, &update->entries, page.data + start, at - start))
             return 0;
-        for (; at < page.size && memcmp(page.data + at, walk->entry, width) == 0; at += width)
+        for (; at < page.size && compare_bytes(page.data + at, walk->entry, width) == 0; at += width)
             count++;
         for (; count > 0; count--)
             if (!append(update, &update->entries, walk->entry, width))

@@ -39,7 +39,7 @@ static void add_name(struct keys *keys, const uint8_t name[32])
 
 void p2l_prefetch_begin(struct p2l_state *state, struct p2l_memo *memo)
 {
-    static const unsigned TABLES[] = {ACCOUNTS, OWNERS, PARTIES, ASSETS, INSTRUCTIONS, LEGS, AFFIRMATIONS, SHARED};
+    static const unsigned TABLES[] = {ACCOUNTS, OWNERS, PARTIES, ASSETS, HOLDINGS, INSTRUCTIONS, LEGS, AFFIRMATIONS, SHARED};
     uint64_t tables = 0;
     for (size_t i = 0; i < sizeof TABLES / sizeof *TABLES; i++)
         tables |= UINT64_C(1) << TABLES[i];
@@ -54,14 +54,27 @@ void p2l_prefetch_end(struct p2l_state *state)
 static void load_accounts(const struct p2l_state *state, struct keys *accounts)
 {
     static const uint8_t KIND[1] = {SUB_ACCOUNT};
-    struct keys customers;
-    customers.count = 0;
+    struct keys sub_accounts, customers;
+    sub_accounts.count = customers.count = 0;
     p2l_state_search(state, ACCOUNTS, accounts->searches, accounts->count);
     p2l_state_search(state, OWNERS, accounts->searches, accounts->count);
     for (size_t i = 0; i < accounts->count; i++)
         if (accounts->searches[i].value.data != NULL)
-            add_key(&customers, KIND, 1, accounts->bytes[i], 32);
-    p2l_state_search(state, SHARED, customers.searches, customers.count);
+            add_key(&sub_accounts, KIND, 1, accounts->bytes[i], 32);
+    p2l_state_search(state, SHARED, sub_accounts.searches, sub_accounts.count);
+    for (size_t i = 0; i < sub_accounts.count; i++) {
+        const uint8_t *customer = p2l_customer_of(state, sub_accounts.bytes[i] + 1);
+        if (customer != NULL)
+            add_name(&customers, customer);
+    }
+    p2l_state_search(state, ACCOUNTS, customers.searches, customers.count);
+}
+
+/* The paths to the loose legs and affirmations of these instructions, which a write puts there until the block's end. */
+static void load_loose_rows(const struct p2l_state *state, struct keys *ids)
+{
+    p2l_state_search(state, LEGS, ids->searches, ids->count);
+    p2l_state_search(state, AFFIRMATIONS, ids->searches, ids->count);
 }
 
 static void add_retired(struct keys *pages, const uint8_t *id)
@@ -83,9 +96,9 @@ static void add_firms_side(const struct p2l_state *state, struct keys *sides, co
 
 void p2l_prefetch_entries(const struct p2l_state *state, const struct p2l_instruct *const *operations, size_t count)
 {
-    struct keys accounts, pages, sides;
+    struct keys accounts, pages, sides, ids;
     for (size_t first = 0; first < count; first += TRADES) {
-        accounts.count = pages.count = sides.count = 0;
+        accounts.count = pages.count = sides.count = ids.count = 0;
         for (size_t i = first; i < count && i < first + TRADES; i++) {
             struct p2l_reader reader = p2l_reader_over(operations[i]->legs);
             struct p2l_leg leg;
@@ -95,7 +108,9 @@ void p2l_prefetch_entries(const struct p2l_state *state, const struct p2l_instru
                 add_name(&accounts, leg.taker);
             }
             add_retired(&pages, operations[i]->id);
+            add_name(&ids, operations[i]->id);
         }
+        load_loose_rows(state, &ids);
         load_accounts(state, &accounts);
         p2l_state_search(state, SHARED, pages.searches, pages.count);
         for (size_t i = first; i < count && i < first + TRADES; i++)
@@ -145,6 +160,7 @@ size_t p2l_prefetch_settlements(const struct p2l_state *state, uint64_t time_ms)
             add_holdings(&accounts, &holdings, &record.members[0]);
     }
     p2l_state_search(state, INSTRUCTIONS, members.searches, members.count);
+    load_loose_rows(state, &members);
     load_accounts(state, &accounts);
     p2l_state_prefetch(state, HOLDINGS, holdings.searches, holdings.count);
     return trades.count;

@@ -189,7 +189,7 @@ struct p2l_span p2l_member_row(const struct p2l_member *member, uint8_t buffer[P
     struct p2l_span piece;
     size_t size = 0;
     for (size_t at = member->row_at; read_piece(member->body, &at, &piece); size += piece.size)
-        memcpy(buffer + size, piece.data, piece.size);
+        memmove(buffer + size, piece.data, piece.size); /* GCC would expand memcpy to a string instruction, which starts slowly. */
     return (struct p2l_span){buffer, size};
 }
 
@@ -434,6 +434,21 @@ static uint64_t choose_pairs_record(struct packing *packing, const struct change
     return packing->other.count > 0 && packing->other.count < P2L_MEMBERS_MAX ? number : 0;
 }
 
+/* Loads the paths to the loose legs and affirmations of some changes, together. */
+static void prefetch_loose_rows(const struct packing *packing, size_t first)
+{
+    uint8_t keys[PACKED_AHEAD][64] = {{0}};
+    struct p2l_search rows[PACKED_AHEAD];
+    size_t count = 0;
+    for (size_t i = first; i < packing->count && i < first + PACKED_AHEAD; i++)
+        if (packing->changes[i].row.data != NULL) {
+            rows[count].key = memcpy(keys[count], packing->changes[i].id, 32);
+            count++;
+        }
+    p2l_state_prefetch(packing->state, LEGS, rows, count);
+    p2l_state_prefetch(packing->state, AFFIRMATIONS, rows, count);
+}
+
 /* Loads the paths to the pointers and records that some changes will read or write, together. */
 static void prefetch_changes(const struct packing *packing, size_t first)
 {
@@ -453,6 +468,7 @@ static void prefetch_changes(const struct packing *packing, size_t first)
     }
     p2l_state_search(packing->state, INSTRUCTIONS, pointers, pointer_count);
     p2l_state_prefetch(packing->state, LEGS, records, record_count);
+    prefetch_loose_rows(packing, first);
 }
 
 static int pack_instruction(struct packing *packing, const struct change *change)

@@ -33,6 +33,8 @@
 
 #include "state/nodes.h"
 
+#include "generated/numbers.h"
+
 /* Nodes --------------------------------------------------------------------------------------------------------- */
 
 static struct p2l_node *leaf_new(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value,
@@ -214,17 +216,64 @@ uint64_t p2l_state_count(const struct p2l_state *state, unsigned table)
 
 /* The memo (memo.h) --------------------------------------------------------------------------------------------- */
 
+enum { KIND_UNKNOWN, KIND_EMPTY, KIND_USED };
+
+static const struct p2l_node *prefix_subtree(const struct p2l_state *state, unsigned table, const uint8_t *prefix,
+                                             size_t size);
+
 void p2l_state_lend_memo(struct p2l_state *state, struct p2l_memo *memo, uint64_t tables)
 {
     if (memo != NULL && state->memo != memo) {
         memset(memo->leaves, 0, sizeof memo->leaves);
         memset(memo->absent_from, 0, sizeof memo->absent_from);
+        memset(memo->shared_kinds, KIND_UNKNOWN, sizeof memo->shared_kinds);
+        memset(memo->has_account, 0, sizeof memo->has_account);
         for (unsigned table = 0; table < P2L_TABLES; table++)
             if (state->widths[table] < P2L_MEMO_KEY_MIN || state->widths[table] > P2L_MEMO_KEY_MAX)
                 tables &= ~(UINT64_C(1) << table);
         memo->tables = tables;
     }
     state->memo = memo;
+}
+
+struct p2l_resolved_account *p2l_memo_account(const struct p2l_state *state, const uint8_t id[32])
+{
+    struct p2l_memo *memo = state->memo;
+    struct p2l_resolved_account *account;
+    size_t slot;
+    if (memo == NULL)
+        return NULL;
+    slot = (size_t)((p2l_load64(id) ^ p2l_load64(id + 24)) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - P2L_MEMO_ACCOUNT_BITS));
+    account = &memo->accounts[slot];
+    if (!memo->has_account[slot] || memcmp(account->id, id, 32) != 0) {
+        memo->has_account[slot] = 1;
+        memcpy(account->id, id, 32);
+        account->has_flags = account->has_owner = account->has_customer = 0;
+    }
+    return account;
+}
+
+/* Whether the memo knows that no key has the first byte of this one. */
+static inline int memo_lacks_kind(const struct p2l_state *state, unsigned table, const uint8_t *key)
+{
+    uint8_t *kind;
+    if (table != SHARED || state->memo == NULL)
+        return 0;
+    kind = &state->memo->shared_kinds[key[0]];
+    if (*kind == KIND_UNKNOWN)
+        *kind = prefix_subtree(state, table, key, 1) == NULL ? KIND_EMPTY : KIND_USED;
+    return *kind == KIND_EMPTY;
+}
+
+/* Precedes a write to keys with this prefix. No bulk path changes accounts, so forgetting them all costs nothing. */
+static inline void memo_before_write(const struct p2l_state *state, unsigned table, const uint8_t *key, size_t size)
+{
+    if (state->memo == NULL)
+        return;
+    if (table == SHARED && size > 0)
+        state->memo->shared_kinds[key[0]] = KIND_USED;
+    if (table == ACCOUNTS || table == OWNERS || table == ORDERS_OVER || (table == SHARED && (size == 0 || key[0] == SUB_ACCOUNT)))
+        memset(state->memo->has_account, 0, sizeof state->memo->has_account);
 }
 
 static inline int has_memo(const struct p2l_state *state, unsigned table)
@@ -255,7 +304,7 @@ static inline void memo_note(const struct p2l_state *state, unsigned table, cons
     if (leaf == NULL) {
         memo->absent_from[slot] = (uint8_t)(1 + table);
         memcpy(memo->absent_keys[slot], key, state->widths[table]);
-    } else if (memo->absent_from[slot] == 1 + table) {
+    } else if (memo->absent_from[slot] == 1 + table && keys_equal(memo->absent_keys[slot], key, state->widths[table])) {
         memo->absent_from[slot] = 0;
     }
 }
@@ -282,7 +331,7 @@ static inline int memo_find(const struct p2l_state *state, unsigned table, const
 int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span *value)
 {
     const struct p2l_node *leaf;
-    if (state->tops[table] == NULL)
+    if (state->tops[table] == NULL || memo_lacks_kind(state, table, key))
         return 0;
     if (!memo_find(state, table, key, &leaf)) {
         if ((leaf = nearest_leaf(state->tops[table], key)) == NULL)
@@ -378,6 +427,7 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
 {
     struct p2l_node **slot = &state->tops[path->table];
 
+    memo_before_write(state, path->table, path->key, state->widths[path->table]);
     if (path->leaf == NULL) {
         if (*slot != NULL)
             return P2L_NO_MEMORY; /* the path is unreadable */
@@ -811,6 +861,7 @@ static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t
 {
     struct p2l_node **slot = &state->tops[table], **above = NULL;
     int side = 0;
+    memo_before_write(state, table, key, until / 8);
     if (has_memo(state, table))
         memset(state->memo->leaves, 0, sizeof state->memo->leaves);
     while (!is_leaf(*slot) && (*slot)->mark < until) {
@@ -845,6 +896,7 @@ int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
         slot = &own->child[*side];
     }
     memo_note(state, path->table, path->key, NULL);
+    memo_before_write(state, path->table, path->key, state->widths[path->table]);
     if (above == NULL) {
         discount_deleted(state, *slot);
         p2l_node_release(&state->store, *slot);
@@ -1285,7 +1337,8 @@ void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, u
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after)
 {
     const int order = after == NULL ? -1 : prefix_size > 0 ? memcmp(after, prefix, prefix_size) : 0;
-    const struct p2l_node *node = order <= 0 ? prefix_subtree(state, table, prefix, prefix_size) : NULL;
+    const int may_have_rows = order <= 0 && !(prefix_size > 0 && memo_lacks_kind(state, table, prefix));
+    const struct p2l_node *node = may_have_rows ? prefix_subtree(state, table, prefix, prefix_size) : NULL;
     cursor->depth = cursor->misses = 0;
     if (node != NULL && order == 0)
         cursor_seek(cursor, node, state->widths[table], after);
