@@ -1,5 +1,6 @@
 """States on disk: the same answers as in memory, bounded memory and files, and no wrong answer after damage."""
 
+import itertools
 import os
 import random
 import resource
@@ -123,6 +124,30 @@ def test_memory_and_files_stay_bounded_under_random_updates(compiled, tmp_path):
         assert cache.statistics()[0] < 240_000
         assert bytes_in(tmp_path) < 4 * version.size(3)[1]
     assert cache.statistics()[2] > 5 * bytes_in(tmp_path)
+
+
+@pytest.mark.slow
+def test_copying_unchanged_pages_doubles_the_writes_and_bounds_the_log(compiled, tmp_path):
+    cache, rng = open_cache(compiled, tmp_path, ALL), random.Random(5)
+    with cache.open_state().branch() as branch:
+        for _ in range(20_000):
+            branch.put(3, b"\0" + rng.randbytes(WIDTHS[3] - 1), rng.randbytes(10))
+        version = branch.commit()
+    cache.write(version, ALL)
+    written, sizes = [cache.statistics()[2]], []
+    for _ in range(400):
+        with version.branch() as branch:
+            for number in range(50):
+                branch.put(3, bytes((255, number)).ljust(WIDTHS[3], b"\0"), rng.randbytes(400))
+            version = branch.commit()
+        cache.write(version, ALL)
+        written.append(cache.statistics()[2])
+        sizes.append(bytes_in(tmp_path))
+    steps = [after - before for before, after in itertools.pairwise(written)]
+    state_bytes = version.size(3)[1]
+    below_limit = [step for step, size in zip(steps, sizes, strict=True) if size < 2.9 * state_bytes]
+    assert 1.8 * steps[0] < max(below_limit) < 2.2 * steps[0]
+    assert max(sizes) < 3.5 * state_bytes < sum(steps) / 2
 
 
 def test_an_old_version_survives_compaction(compiled, tmp_path):

@@ -4,14 +4,15 @@
  * page, and a write that is interrupted continues where it ended.
  *
  * Compaction runs while a state is spread over more than twice its size. It copies the state's pages out of their oldest
- * segment, which is deleted once no other version needs it. Each new byte pays for at most two copied ones. */
+ * segment, which is deleted once no other version needs it. Each new byte pays for one copied byte. If the oldest segments
+ * hold the whole state, the log meanwhile grows to about three times its size. Beyond that, a new byte pays for two. */
 
 #include "state/nodes.h"
 
 #include <errno.h>
 
 enum { PAGE_BYTES = 512, MIN_PAGE_BYTES = PAGE_BYTES / 4, REFERENCE_BYTES = 52, ROW_OVERHEAD_BYTES = 8 };
-enum { SEGMENTS_PER_STATE = 16, COPIES_PER_NEW_BYTE = 2 };
+enum { SEGMENTS_PER_STATE = 16, PREFETCHED_ROWS = 2048 };
 
 struct writer {
     struct p2l_cache *cache;
@@ -66,24 +67,43 @@ struct fragment {
     uint32_t bytes, level;
 };
 
+/* Asks for the unwritten nodes of a small subtree level by level, so that their waits for memory overlap. */
+static __attribute__((noinline)) void subtree_prefetch(const struct p2l_node *top)
+{
+    enum { NODES_MAX = 2048 };
+    const struct p2l_node *nodes[NODES_MAX];
+    size_t count = 0;
+    nodes[count++] = top;
+    for (size_t at = 0; at < count && count + 2 <= NODES_MAX; at++) {
+        if (is_leaf(nodes[at]))
+            __builtin_prefetch((const uint8_t *)nodes[at] + P2L_LINE);
+        else if (page_of(nodes[at]) != NULL)
+            __builtin_prefetch(&page_of(nodes[at])->location);
+        else
+            for (int side = 0; side < 2; side++)
+                __builtin_prefetch(nodes[count++] = as_fork(nodes[at])->child[side]);
+    }
+}
+
 /* Writes pages below a node until the rest fits one. As in a B-tree, levels are kept apart, so that the pages which lead
  * to others hold few rows. */
-static struct fragment subtree_write(struct writer *writer, struct p2l_node *node)
+static struct fragment subtree_write(struct writer *writer, struct p2l_node *node, int is_prefetched)
 {
     struct p2l_node **child;
     struct fragment parts[2];
+    uint64_t rows = 0, bytes = 0;
 
-    if (is_leaf(node)) {
-        __builtin_prefetch((const uint8_t *)node + P2L_LINE);
+    if (is_leaf(node))
         return (struct fragment){(uint32_t)leaf_row_size(node) + ROW_OVERHEAD_BYTES, 0};
-    }
     if (page_of(node) != NULL)
         return (struct fragment){REFERENCE_BYTES, page_of(node)->level + 1u};
     P2L_ASSERT(node->hashed && !fork_is_cold(node));
     child = as_fork(node)->child;
-    __builtin_prefetch(child[1]);
+    size_add(node, &rows, &bytes);
+    if (!is_prefetched && (is_prefetched = rows <= PREFETCHED_ROWS))
+        subtree_prefetch(node);
     for (int side = 0; side < 2; side++) {
-        parts[side] = subtree_write(writer, child[side]);
+        parts[side] = subtree_write(writer, child[side], is_prefetched);
         if (is_stopped(writer))
             return parts[side];
     }
@@ -122,6 +142,12 @@ static uint32_t oldest_segment(const struct p2l_state *state)
             oldest = page->location.oldest;
     }
     return oldest;
+}
+
+static int64_t copies_per_new_byte(const struct p2l_state *state, uint64_t state_bytes)
+{
+    const uint32_t oldest = oldest_segment(state);
+    return oldest != UINT32_MAX && p2l_log_size_from(state->cache->log, oldest) > 3 * state_bytes ? 2 : 1;
 }
 
 static void state_compact(struct writer *writer, const struct p2l_state *state, uint64_t max_log_bytes)
@@ -163,11 +189,11 @@ static int state_write(const struct p2l_state *state, int64_t limit_bytes)
         struct p2l_node *top = state->tops[writer.table];
         if (top == NULL || is_leaf(top) || page_of(top) != NULL)
             continue;
-        subtree_write(&writer, top);
+        subtree_write(&writer, top, 0);
         if (!is_stopped(&writer))
             page_write(&writer, top);
     }
-    cache->compaction_credit_bytes += COPIES_PER_NEW_BYTE * writer.written_bytes;
+    cache->compaction_credit_bytes += copies_per_new_byte(state, bytes) * writer.written_bytes;
     if (!is_stopped(&writer)) {
         if (cache->dirtied_when_written < state->dirtied_bytes)
             cache->dirtied_when_written = state->dirtied_bytes;
