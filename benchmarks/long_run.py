@@ -7,7 +7,8 @@ trade with ``Ledger.enter_sides``, between uniformly drawn investors. The sides 
 real time. The rate of each tenth includes the client's work, so the node's CPU time is given too.
 
 Then the node's clock advances past the retention period. While the trades retire, a transfer is sent ten times a
-second, to show how long live business waits. At the end, a sample of holdings is checked against the trades.
+second, to show how long live business waits. After 20 seconds the clock advances by another eight hours, so the rest
+retires with the larger budget of a backlog. At the end, a sample of holdings is checked against the trades.
 
 Only the set-up is abridged. The ledger registers one investor for each broker, and their rows are copied into the
 node's first snapshot. So the copies cannot be found by name, and the duplicate window starts empty.
@@ -17,6 +18,7 @@ The node keeps no index. Memory is sampled ten times a second. It needs Linux, a
 from __future__ import annotations
 
 import argparse
+import math
 import time
 from collections import Counter
 from hashlib import sha256
@@ -53,6 +55,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 BROKERS = [f"broker-{number}" for number in range(16)]
 RETENTION_DAYS, TRADES_PER_CALL, CALLS_IN_FLIGHT, CHECKED_INVESTORS = 2, 2_000, 2, 10_000
+FIRST_RETIREMENT_S, BACKLOG_MS = 20, 8 * 3_600_000
 CHAIN = Sandbox(BROKERS, dict.fromkeys(ASSETS, 2 * UNITS), overrides={"retention_days": RETENTION_DAYS})
 Row = tuple[Table, bytes, bytes]
 
@@ -138,16 +141,18 @@ class LongRun:
         (await self.ledger.do("transfer", source=BROKERS[0], target=BROKERS[1], asset=ASSETS[0], amount=1)).check()
         return 1e3 * (time.monotonic() - began_s)
 
-    async def wait_retired(self, settled_ms: int) -> list[float]:
-        """Return the latencies of the transfers meanwhile, in milliseconds."""
+    async def wait_retired(self, settled_ms: int, limit_s: float = math.inf) -> list[float]:
+        """Wait until the trades have retired, or the limit. Return the latencies of transfers, in milliseconds."""
         latencies_ms: list[float] = []
-        while True:
+        ends_s = time.monotonic() + limit_s
+        while time.monotonic() < ends_s:
             latencies_ms.append(await self.time_transfer())
             await trio.sleep(0.1)
             retirement = (await self.ledger.client.view(Retirement, "retirement")).statement
             if retirement.until_ms > settled_ms and (await self.run.node.standing()).at_rest:
                 await self.time_transfer()  # A stop's checkpoint may lack the last block.
-                return latencies_ms
+                break
+        return latencies_ms
 
     def check_state(self, directory: Path) -> None:
         states = StateStore(directory / STATE_FOLDER, CHAIN.genesis.network_id)
@@ -188,16 +193,22 @@ async def measure(directory: Path, options: argparse.Namespace) -> None:
         for number in range(1, 11):
             await market.trade_until(number * tenth)
             rates.append(meter.report(f"tenth {number}", tenth))
-        now_ms, ahead_ms = time.time_ns() // 10**6, (RETENTION_DAYS + 1) * DAY_MS
-        run.node.skip_time(now_ms, now_ms + ahead_ms)
-        run.node.skew(ahead_ms)
-        latencies_ms = await market.wait_retired(now_ms)
+        settled_ms, latencies_ms = time.time_ns() // 10**6, {}
+        for stage, skip_ms, limit_s in (
+            ("as retirement begins", (RETENTION_DAYS + 1) * DAY_MS, FIRST_RETIREMENT_S),
+            ("in a backlog", BACKLOG_MS, math.inf),
+        ):
+            now_ms, ahead_ms = time.time_ns() // 10**6 + ahead_ms, ahead_ms + skip_ms
+            run.node.skip_time(now_ms, now_ms + skip_ms)
+            run.node.skew(ahead_ms)
+            latencies_ms[stage] = await market.wait_retired(settled_ms, limit_s)
         await run.node.close()
         meter.report("retirement", market.sent)
         written = cpu_s_and_written_bytes(run.pid)[1]
     market.check_state(directory)
     print(f"the last tenth settled {rates[-1] / rates[0]:.2f} times as fast as the first")
-    print(f"a transfer during retirement: median {median(latencies_ms):.0f} ms, longest {max(latencies_ms):.0f} ms")
+    for stage, times_ms in latencies_ms.items():
+        print(f"a transfer {stage}: median {median(times_ms):.0f} ms, longest {max(times_ms):.0f} ms")
     print(f"peak memory: {run.memory()}")
     print(f"written: {written // MIB:,} MiB, {written / market.sent:,.0f} B a trade")
     print("disk, MiB: " + ", ".join(f"{name} {size // MIB:,}" for name, size in bytes_on_disk(directory).items()))

@@ -144,10 +144,11 @@ def test_copying_unchanged_pages_doubles_the_writes_and_bounds_the_log(compiled,
         written.append(cache.statistics()[2])
         sizes.append(bytes_in(tmp_path))
     steps = [after - before for before, after in itertools.pairwise(written)]
-    state_bytes = version.size(3)[1]
+    rows, row_bytes = version.size(3)
+    state_bytes = row_bytes + 8 * rows
     below_limit = [step for step, size in zip(steps, sizes, strict=True) if size < 2.9 * state_bytes]
     assert 1.8 * steps[0] < max(below_limit) < 2.2 * steps[0]
-    assert max(sizes) < 3.5 * state_bytes < sum(steps) / 2
+    assert max(sizes) < 3.3 * state_bytes < sum(steps) / 2
 
 
 def test_an_old_version_survives_compaction(compiled, tmp_path):
