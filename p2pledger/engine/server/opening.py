@@ -179,9 +179,8 @@ async def _open_once(
             opened.callback(feed.close)
             states.before_checkpoint = feed.request_sync
             snapshots.reader_height = partial(pruner.indexed_height, 0)
-        restore = partial(
-            checkpoints.restore, genesis, application, archive, snapshots, restore_peer, feed and feed.add
-        )
+        on_final = None if feed is None else feed.add
+        restore = partial(checkpoints.restore, genesis, application, archive, snapshots, restore_peer, on_final)
         while True:
             try:
                 with undoing_failed_rebuild(states):
