@@ -77,7 +77,8 @@ class _Queue:
         wait = wait_of(read, key, row)
         if (row.conflict or wait) and row.origin is Origin.PARTY and not is_ours:  # Only its sender can resolve it.
             return None
-        near = self._breaks.line(key, row) if is_ours or row.counterparty in accounts else None
+        is_firm = is_ours or row.counterparty in accounts  # A customer's account is only in the legs.
+        near = self._breaks.line(key, row) if is_firm else None
         if near and not is_ours and not near.is_duplicate:  # Our side of the break stands for both.
             return None
         own = {account: said for account, said in participants_of(read.books, key) if account in accounts}
@@ -105,6 +106,7 @@ class _Queue:
         if row.pair and not is_ours and row.counterparty in accounts and not is_in["affirm"]:
             key, row = row.pair, require_instruction(read.books, row.pair)
         row = foreseen(read.books, row)
+        is_accepted = row.processing is Processing.ACCEPTED
         if rival and not is_ours:
             other = read.books.row(InstructionRow, rival)
             name = (other and (other.own_reference or other.reference)) or rival.hex()[:8]
@@ -116,10 +118,10 @@ class _Queue:
             why = differences_text(labelled_differences(near, read.labels.account, read.labels.asset))
         elif wait:
             code, why = wait.code, wait.sentence
-        elif not is_matched and not row.conflict and row.counterparty and row.processing is Processing.ACCEPTED:
+        elif is_firm and row.counterparty and is_accepted and not is_matched and not row.conflict:
             code, why = "CMIS", "you have not affirmed it" if is_in["affirm"] else MEANINGS["CMIS"]
         else:
-            standing = Standing(read, key, row)
+            standing = Standing(read, key, row, self._breaks.counterparts)
             code, why = standing.code(next(iter(own or accounts))), standing.sentence
         theirs, differences = (near.theirs, near.differences) if near else (None, ())
         line, queues = instruction_line(key, row, code), tuple(filter(is_in.get, QUEUES))

@@ -97,6 +97,20 @@ def test_a_break_in_the_accounts_names_them_for_their_broker_alone():
     assert carols.hex()[:16] in trade.differences[0].ours
 
 
+def test_a_customers_desk_reports_her_brokers_break_as_a_break():
+    world = with_customer()
+    world.do(ours := side(BROKER, BOB, "S", seller=open_sub(world), price=700), "broker")
+
+    def codes():
+        [trade] = seen(world, OpenTrades, "open_trades", CAROL, "", b"", 9, reader="carol").lines
+        status = seen(world, InstructionReasons, "instruction_reasons", ours.id, reader="carol")
+        return {trade.line.code, status.told.line.code}
+
+    assert codes() == {"CMIS"}
+    world.do(side(BOB, BROKER, "P", seller=BROKER, price=707), "bob")
+    assert codes() == {"DMON"}
+
+
 def test_a_party_cannot_pass_for_a_sub_account():
     world = with_customer()
     for name, label in ("broker/carol", {DAVE: '"broker/carol"'}), ("Dave A/S", {}):

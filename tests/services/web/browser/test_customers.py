@@ -152,7 +152,7 @@ def test_pages_name_the_accounts_that_their_reader_may_know(day, driver):
             for number, query in enumerate(queries):
                 page.go(query)
                 page.picture(f"customers-{reader}-{number}")
-                assert not page.run("return document.querySelector('.failure')?.innerText"), (reader, query)
+                assert not re.search("failed|undefined", page.text()), (reader, query)
                 if query.endswith("only=open") and party in BROKERS:
                     assert f"Ask your broker: {BROKERS[party]}" in page.text()
                 read += (text := page.run("return document.querySelector('main').innerText"))
