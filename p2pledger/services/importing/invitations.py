@@ -9,6 +9,7 @@ import trio
 
 from p2pledger.client.access.invitations import Invitation, find_registration
 from p2pledger.client.access.keyfiles import key_path
+from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.posted import verified_operations
 from p2pledger.cluster.status import invitation as fetch_network_file
@@ -31,7 +32,13 @@ async def write_invitations(market: Market) -> dict[str, str]:
 
 async def _open_invitations(market: Market) -> AsyncIterator[Invitation]:
     for poster in market.own:
-        for line in (await fetch_all_pages(partial(market.client.posted_drafts, poster))).statement.lines:
+        try:
+            drafts = await fetch_all_pages(partial(market.client.posted_drafts, poster))
+        except RequestFailed as error:
+            if error.code != "not_entitled":
+                raise
+            continue  # In a closed network the session reads as only one of the directory's parties.
+        for line in drafts.statement.lines:
             if line.by == poster and line.status == "open":
                 party = find_registration(verified_operations(line, line.id))
                 if party and party.party in line.missing and party.party in market.listed:
