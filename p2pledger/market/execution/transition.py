@@ -113,7 +113,7 @@ from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
-__all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "rehearse", "reward_at", "simulate"]
+__all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
 
 
 _MAX_FORGOTTEN: Final = 65_536

@@ -12,7 +12,7 @@ from decimal import Decimal
 from itertools import product
 from typing import Final
 
-from p2pledger.primitives.decimals import exactly
+from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.services.importing.cells import Cell, Spelling, is_date, is_empty, text_in, unwrapped
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import EMPTY, IGNORE, UNDECIDED, Format
@@ -122,7 +122,7 @@ class Proposals:
         if not numbers or _OWNER_OR_STATE.search(self._keys[at]):
             return False
         is_factor = self._keys[at] == "multiplier" or bool(_CHARGE.fullmatch(self._keys[at]))
-        is_amount = any(each != each.to_integral_value() for each in numbers) or self._is_gross(numbers)
+        is_amount = any(each != int(each) for each in numbers) or self._is_gross(numbers)
         return is_factor or is_amount
 
     def _is_gross(self, numbers: Sequence[Decimal]) -> bool:
@@ -181,7 +181,7 @@ class Proposals:
         found = [[abs(each) for each in gross]] if gross else []
         if quantity and price:
             products = [abs(one * other) for one, other in zip(quantity, price, strict=True)]
-            found += [products, [each.scaleb(-2) for each in products]]
+            found += [products, [each.scaleb(-2, EXACT) for each in products]]
         return found
 
     @exactly

@@ -115,7 +115,7 @@ def test_a_dry_run_names_the_rows_that_the_ledger_refuses(cluster, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, sized(50, full=700), 50))
+@pytest.mark.parametrize("first", range(0, sized(50, full=800), 50))
 def test_seeded_files_with_errors_give_the_same_rows(cluster, tmp_path, first):
     reports = [compare_runs(cluster, tmp_path, seed) for seed in range(first, first + sized(20, full=50))]
     kinds = Counter("no error" if x.ok else "refused by the ledger" if x.is_valid else "bad rows" for x in reports)
