@@ -9,7 +9,7 @@ from p2pledger.market import sweep
 from p2pledger.market.features.links.rules import Crossing
 from p2pledger.market.features.retention.rows import Sweep
 from p2pledger.market.sweep import BUDGET, FIRST_BUDGET, block_budget
-from tests.market.features.retention.test_ordered_passes import enter, market, remaining, write
+from tests.market.features.retention.swept_market import enter, market, remaining, write
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, account
 
 TRADE_COST = 25
