@@ -52,7 +52,9 @@ def test_a_member_or_guest_cannot_confirm_a_holding(tmp_path, p2pledger):
         holder, guest = (network.register(name).directory for name in ("Ida", "Jon"))
         issuer, keeper, poster, member = (office_of(network, name) for name in ("CCDC", NODE, "broker-1", "broker-2"))
         assert load(poster, "Ida", 700) == "new"
-        assert sign_as_issuer(issuer).endswith(f"signature: issue 700 {SHARE} to Ida as an opening holding")
+        assert sign_as_issuer(issuer).endswith(
+            f"signature: issue 700 Acme shares ({SHARE}) to Ida as an opening holding"
+        )
 
         def guess(directory):
             return [load(directory, "Ida", quantity, dry_run=True) for quantity in (700, 701)]

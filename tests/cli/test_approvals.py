@@ -243,7 +243,7 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     assert approve() == 0
     load("B,2,30", options=correcting)
     assert ledger.approvals(SELLER)[0].descriptions[0].startswith("correct_instruction B: broker-1 delivers 2 ")
-    prices = re.findall(r"security '[^']+', price (\S+) a unit", ledger.approvals(SELLER)[0].text())
+    prices = re.findall(r"price (\S+) a unit", ledger.approvals(SELLER)[0].text())
     assert prices == ["15.00", "15.50"]
     late = "C,4,80,cancel", "F,32,1100,,D"
     assert load(*late)["tables"]["trades"]["waiting"] == 1
