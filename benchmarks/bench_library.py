@@ -14,7 +14,7 @@ of pgbench clients. All trade among eight brokers, whose row locks PostgreSQL ho
 ``real-time`` is the time from sending a funded trade's second side until the block that settles it is final, beside the
 latency of a plain trade. Each starts on an idle network.
 ``own-sides`` has both firms instruct each trade, on the ledger and on PostgreSQL (``own_sides.py``).
-``import`` is the command ``import --own-side`` with one broker's file. It runs once with each release.
+``import`` is the command ``import --own-side`` with one broker's file, beside four validators and an index.
 
 The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
 """
@@ -53,6 +53,10 @@ _OWN_SIDES: Final = {"own sides, one validator": 1, "own sides, four validators"
 _OF_RELEASE: Final = ", the release"
 _TARGETS: Final = {"trade": 1.25, "own sides, one validator": 2.5, "own sides, four validators": 2}
 """The multiples of release 0.6.0."""
+_EACH_COMMITTED: Final = "own sides, PostgreSQL, one a commit"
+_IN_BATCHES: Final = f"own sides, PostgreSQL, {2 * TRADES_PER_COMMIT} a commit"
+_RIVALS: Final = {"own sides, one validator": _IN_BATCHES, "own sides, four validators": _EACH_COMMITTED}
+"""The run of PostgreSQL that each rate should exceed."""
 _FEW_INVESTORS: Final = 20
 _REGISTERED_AT_ONCE: Final = 250
 _PROGRAM: Final = """
@@ -207,8 +211,8 @@ def compare_rates(options: argparse.Namespace) -> None:
         runs["postgres"] = partial(postgres_rate, postgres_programs())
     if "own-sides" in options.rows:
         peer = partial(postgres_own_side_rate, postgres_programs())
-        runs["own sides, PostgreSQL, one a commit"] = partial(peer, in_batches=False)
-        runs[f"own sides, PostgreSQL, {2 * TRADES_PER_COMMIT} a commit"] = partial(peer, in_batches=True)
+        runs[_EACH_COMMITTED] = partial(peer, in_batches=False)
+        runs[_IN_BATCHES] = partial(peer, in_batches=True)
     rates: dict[str, list[float]] = {name: [] for name in runs}
     for number in range(options.rounds):
         for name in reversed(runs) if number % 2 else runs:
@@ -218,17 +222,27 @@ def compare_rates(options: argparse.Namespace) -> None:
     for name, found in rates.items():
         ratio = f"{median(found) / median(rates[name + _OF_RELEASE]):.2f}" if name in compared else ""
         each = " ".join(f"{rate:,.0f}" for rate in found)
-        rows.append((name, f"{median(found):,.0f}", each, ratio, str(_TARGETS.get(name, ""))))
+        to_rival = f"{median(found) / median(rates[_RIVALS[name]]):.2f}" if name in _RIVALS else ""
+        rows.append((name, f"{median(found):,.0f}", each, ratio, str(_TARGETS.get(name, "")), to_rival))
     if rows:
-        print(table(("", "trades/s", "in each round", "times the release", "target"), rows))
+        print(table(("", "trades/s", "in each round", "times the release", "target", "times PostgreSQL"), rows))
 
 
-def compare_imports(release: Path, sides: int) -> None:
+def compare_imports(release: Path, sides: int, rounds: int) -> None:
     core_of(release)
-    say(f"importing {sides:,} sides with each release")
-    ours_s, theirs_s = (own_side_import_s(python_in(each, "-m", "p2pledger"), sides) for each in (REPOSITORY, release))
-    figures = f"{sides:,}", f"{ours_s:.1f}", f"{theirs_s:.1f}", f"{ours_s / theirs_s:.2f}", "0.5"
-    print(table(("own sides", "import (s)", "the release (s)", "ratio", "target"), [figures]))
+    sources = {"import": REPOSITORY, "import" + _OF_RELEASE: release}
+    times_s: dict[str, list[float]] = {name: [] for name in sources}
+    for number in range(rounds):
+        for name in reversed(sources) if number % 2 else sources:
+            say(f"round {number + 1} of {rounds}: {name}")
+            times_s[name].append(own_side_import_s(python_in(sources[name], "-m", "p2pledger"), sides))
+    ours_s, theirs_s = map(median, times_s.values())
+    ratios = (f"{ours_s / theirs_s:.2f}", "0.5"), ("", "")
+    rows = [
+        (name, f"{median(found):.1f}", " ".join(f"{each:.1f}" for each in found), *ratio)
+        for (name, found), ratio in zip(times_s.items(), ratios, strict=True)
+    ]
+    print(table((f"{sides:,} own sides", "seconds", "in each round", "times the release", "target"), rows))
 
 
 def main() -> int:
@@ -247,7 +261,7 @@ def main() -> int:
         core_of(REPOSITORY)
         compare_rates(options)
         if "import" in options.rows:
-            compare_imports(source_of(options.release), options.sides)
+            compare_imports(source_of(options.release), options.sides, options.rounds)
         if "first-trade" in options.rows:
             times_ms = trio.run(first_trades_ms, options.investors, options.rounds)
             rows = [(count, f"{median(found):.1f}", f"{min(found):.1f}") for count, found in times_ms.items()]
