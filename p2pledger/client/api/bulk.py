@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import repeat
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
@@ -13,18 +13,24 @@ from p2pledger.client.api.deliveries import NotFinalInTime, TransactionIntent, i
 from p2pledger.client.api.fast_path import MAX_CALLS, Lookups, PlainCall, PreparedCall, is_eligible
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.submissions import TURNS_TO_SEND
 from p2pledger.client.api.tables import CellInput, Table, read_columns
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
-_GROUP_SIZE: Final = 64
-_SIDES_IN_GROUP: Final = 512
+
+class _Groups(NamedTuple):
+    """How many items are signed and sent together, and how many such groups are in flight."""
+
+    size: int
+    in_flight: int
+
+
+_OF_ITEMS: Final = _Groups(64, 32)
+_OF_SIDES: Final = _Groups(512, 8)
 """Sides share a signature only within a group, which may have those of several firms."""
-_MAX_IN_FLIGHT: Final = 2_048
-_TURNS_TO_SEND: Final = 3
-"""The turns of the event loop in which a signed group reaches the socket."""
 
 
 class PartlyDone(P2PLedgerError):
@@ -96,7 +102,7 @@ class BulkCalls(LedgerBase):
         await prepare_part(numbers[:1])  # It fills the caches for the others.
         for start in numbers[1::MAX_CALLS]:
             await prepare_part(numbers[start : start + MAX_CALLS])
-        return await self._execute_each(len(given), lambda part: [prepared[at] for at in part], _GROUP_SIZE, timeout_s)
+        return await self._execute_each(len(given), lambda part: [prepared[at] for at in part], _OF_ITEMS, timeout_s)
 
     @checks_arguments
     async def enter_sides(self, table: Table, /, *, timeout_s: float = 60.0, **constants: CellInput) -> list[Outcome]:
@@ -117,13 +123,13 @@ class BulkCalls(LedgerBase):
         with allow_stale_while_preparing():
             await self._read_with_retry(sides.prepare, timeout_s)
         advice = "Repeat the call: no side enters twice"
-        return await self._execute_each(sides.count, sides.build, _SIDES_IN_GROUP, timeout_s, advice)
+        return await self._execute_each(sides.count, sides.build, _OF_SIDES, timeout_s, advice)
 
     async def _execute_each(
         self,
         count: int,
         build: Callable[[range], Sequence[TransactionIntent]],
-        group_size: int,
+        groups: _Groups,
         timeout_s: float,
         advice: str = "Repeat only items that have 'once'. See 'p2pledger docs idempotency'",
     ) -> list[Outcome]:
@@ -133,16 +139,16 @@ class BulkCalls(LedgerBase):
 
         async def submit_group(start: int) -> None:
             async with turn:  # The previous group leaves first, so that the ledger works while this one is signed.
-                for _ in range(_TURNS_TO_SEND):
+                for _ in range(TURNS_TO_SEND):
                     await trio.lowlevel.checkpoint()
-            intents = build(range(start, min(start + group_size, count)))
+            intents = build(range(start, min(start + groups.size, count)))
             try:
                 await self.client.execute_intents(intents, timeout_s)
             finally:
                 outcomes[start : start + len(intents)] = [intent.outcome for intent in intents]
 
-        starts = range(0, count, group_size)
-        if failure := await _run_concurrently(submit_group, starts, _MAX_IN_FLIGHT // group_size):
+        starts = range(0, count, groups.size)
+        if failure := await _run_concurrently(submit_group, starts, groups.in_flight):
             what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
             hint = f"Some may still settle. {advice}"
             why = str(failure)

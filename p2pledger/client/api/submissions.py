@@ -39,6 +39,8 @@ __all__ = ["MAX_SUBMITTED", "Settlements", "Submission", "Submissions"]
 _T = TypeVar("_T")
 MAX_SUBMITTED: Final = 4_096
 """The maximum number of transactions in one submission."""
+TURNS_TO_SEND: Final = 3
+"""The turns of the event loop in which a new task's submission reaches the socket, if nothing holds it back."""
 _FIRST_WAIT_S: Final = 1.0
 """How long to wait for pending outcomes before searching the blocks for ones that were evicted from memory."""
 _MAX_SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536

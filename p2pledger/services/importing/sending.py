@@ -7,11 +7,10 @@ not matter here. A draft carries its row's salt, by which a later run finds it.
 from __future__ import annotations
 
 import os
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -22,6 +21,8 @@ from p2pledger.client.api.bundling import sign_transactions
 from p2pledger.client.api.client import Outcome, Refused, RequestFailed
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.client.api.posted import verified_operations
+from p2pledger.client.api.submissions import TURNS_TO_SEND
+from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.chain.versions import Gate
@@ -41,6 +42,7 @@ DRAFT_DAYS: Final = 7
 ENTERED_AS_SIDE: Final = "we have entered our own side of this trade. Import your file again"
 _WITHDRAWN: Final = "replaced by a later import"
 _CORRECTED: Final = "the trade has been cancelled or corrected"
+_PAGES_IN_FLIGHT: Final = 3
 _ATTEMPTS: Final = 3
 """How often a transaction is sent if it keeps expiring before a block includes it."""
 _DESCRIBE: Final = (
@@ -75,6 +77,14 @@ class Job(NamedTuple):
     missing: tuple[bytes, ...] = ()
     """The parties that have yet to sign, if the operations post a draft."""
     is_separate: bool = False
+
+
+@dataclass(slots=True)
+class _Delivery:
+    """A page that is on its way."""
+
+    ended: trio.Event = field(default_factory=trio.Event)
+    error: Exception | None = None
 
 
 def pages_of(jobs: Sequence[Job]) -> Iterator[Sequence[Job]]:
@@ -122,22 +132,43 @@ class Sender:
         pages: Iterable[Sequence[Job]],
         done: Callable[[Job, Outcome], object],
         after_page: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        *,
+        are_independent: bool = False,
     ) -> None:
         """Send pages of jobs in order, and call ``done`` with each sent job and its outcome.
 
-        If a job cannot be sent, its row's state records why. A thread signs the next page while the ledger executes the
-        current one.
+        If a job cannot be sent, its row's state records why. The next page is built and signed while the ledger
+        executes the current one. It is sent after that, unless the jobs ``are_independent`` of each other's outcomes.
         """
-        signed: list[tuple[Job, OutboxEntry]] = []
-        with ThreadPoolExecutor(1) as thread:
+        deliveries: deque[_Delivery] = deque()
+
+        async def deliver(signed: Sequence[tuple[Job, OutboxEntry]], delivery: _Delivery) -> None:
+            try:
+                await self._deliver(signed, done)
+            except Exception as error:  # It is raised in the caller's task.
+                delivery.error = error
+            delivery.ended.set()
+
+        async def wait_until_below(count: int) -> None:
+            while len(deliveries) >= count:
+                await deliveries[0].ended.wait()
+                if error := deliveries.popleft().error:
+                    raise error
+                await after_page()
+
+        await after_page()  # It reports the start.
+        async with background_tasks() as nursery:
             for page in pages:
                 ready = [sendable for job in page if (sendable := await self._sendable(job))]
-                signing = thread.submit(self._sign, ready)
-                await self._deliver(signed, done)
-                await after_page()
-                signed = await trio.to_thread.run_sync(signing.result)
-        await self._deliver(signed, done)
-        await after_page()
+                signed = await trio.to_thread.run_sync(self._sign, ready)
+                await wait_until_below(_PAGES_IN_FLIGHT if are_independent else 1)
+                deliveries.append(_Delivery())
+                nursery.start_soon(deliver, signed, deliveries[-1])
+                if self.is_dry_run:  # A rehearsal takes one step after the other.
+                    await wait_until_below(1)
+                for _ in range(TURNS_TO_SEND):
+                    await trio.lowlevel.checkpoint()
+            await wait_until_below(1)
 
     async def _sendable(self, job: Job) -> Job | None:
         """Return the job to send for a row: the job itself if all keys are local, or else one that posts it as a draft.

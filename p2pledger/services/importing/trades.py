@@ -466,9 +466,9 @@ class Trades:
             sent_count += 1
 
         async def after_page() -> None:
-            if raced:
-                await self.search.again(raced)
-                raced.clear()
+            if rows := raced.copy():
+                raced.clear()  # A later page may add rows during the search.
+                await self.search.again(rows)
             if total and not sender.is_dry_run:
                 self._progress("trades", sent_count, total)
 
@@ -477,7 +477,8 @@ class Trades:
             settled_count = 0
             await sender.enter(map(self._settlements, self._pending()), done)
             pages = staging.pages("trades", state, by_day=True)
-            await sender.enter((list(map(self._job, page)) for page in pages), done, after_page)
+            jobs = (list(map(self._job, page)) for page in pages)
+            await sender.enter(jobs, done, after_page, are_independent=self._has_only_sides)
             state = State.SHORT
         if not any(staging.pages("trades", State.SHORT, State.NEW)):
             return

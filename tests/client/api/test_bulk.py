@@ -94,8 +94,7 @@ async def test_each_call_reads_the_keys_again():
 
 
 async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_path, monkeypatch):
-    monkeypatch.setattr(bulk, "_GROUP_SIZE", 10)
-    monkeypatch.setattr(bulk, "_MAX_IN_FLIGHT", 10)
+    monkeypatch.setattr(bulk, "_OF_ITEMS", bulk._Groups(size=10, in_flight=1))
     items = [transfer_call(once=f"T-{at % 28}") for at in range(30)] + [transfer_call(once="T-27")]
     async with local_cluster(processes=True, directory=tmp_path / "cluster") as cluster:
         async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:
