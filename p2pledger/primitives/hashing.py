@@ -13,8 +13,6 @@ __all__ = [
     "BATCH_SIGN_TAG",
     "BATCH_TAG",
     "BLOCK_TAG",
-    "BUNDLE_NODE_TAG",
-    "BUNDLE_SIGN_TAG",
     "COMMITMENT_TAG",
     "CONSENT_TAG",
     "CONTACT_TAG",

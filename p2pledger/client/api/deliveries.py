@@ -487,8 +487,10 @@ class ReliableSubmitter(Submissions):
             return await self._signing_batcher.run(items, 0)
         if any(keypair.is_external for _, keypairs in items for keypair in keypairs):
             # Other tasks go on meanwhile, and a cancellation leaves the signer with one request at most.
-            sign = partial(trio.to_thread.run_sync, Transaction.sign_with_id, abandon_on_cancel=True)
-            return [await sign(body, keypairs) for body, keypairs in items]
+            return [
+                await trio.to_thread.run_sync(body.sign_with_id, keypairs, abandon_on_cancel=True)
+                for body, keypairs in items
+            ]
         max_bytes = self._genesis.parameters.max_transaction_bytes
         return sign_transactions(items, has_bundles=has_bundles, max_bytes=max_bytes)
 

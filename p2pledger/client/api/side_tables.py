@@ -104,7 +104,8 @@ class SideTable:
     async def _prepare(self, names: Names) -> None:
         names = await names_with_accounts(self._client, names, [x for x in self._texts if is_prefix(x.strip())])
         parsers = {name: _column_parser(name, replace(names, say=self._say)) for name in self._cells}
-        values = self._values = {name: [] for name in _COLUMNS}
+        values: dict[str, list[Any]] = {name: [] for name in _COLUMNS}
+        self._values = values
         for start in range(0, self.count, _ROWS_AT_ONCE):
             for name, parsed in self._parse(parsers, range(start, min(start + _ROWS_AT_ONCE, self.count))).items():
                 values[name] += parsed
@@ -118,7 +119,7 @@ class SideTable:
 
     def _parse(self, parsers: Mapping[str, Callable[[Cell, bytes], Any]], rows: range) -> dict[str, list[Any]]:
         """Return the values of some rows, by column. Amounts come last, since they need their assets."""
-        values = {name: [empty] * len(rows) for name, empty in _IF_EMPTY.items()}
+        values: dict[str, list[Any]] = {name: [empty] * len(rows) for name, empty in _IF_EMPTY.items()}
         for name in sorted(self._cells, key=_ASSET_OF.__contains__):
             assets = values[_ASSET_OF[name]] if name in _ASSET_OF else [b""] * len(rows)
             parsed: list[Any] = []
