@@ -88,6 +88,11 @@ class Follower:
         return self._execute_up_to(self._index.height).version
 
     @property
+    def newest(self) -> tuple[int, core.Version]:
+        """The newest height of the index, and ``version``."""
+        return self._index.height, self.version
+
+    @property
     def time_ms(self) -> int:
         """The time of the newest block of the index."""
         return self._index.time_at(self._index.height) or 0
