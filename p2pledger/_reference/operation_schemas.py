@@ -470,6 +470,11 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("bytes", 32, 32),
         )),
+        (9, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("list", 0, 16, False, ("bytes", 32, 32)),
+        )),
     ),
     56: (  # settle
         (1, 0, (

@@ -155,10 +155,10 @@ def member_of(books: Books, market: MarketRow, account: bytes) -> Member | None:
     return books.row(Member, Member.key(market.id, account)) if market.members else None
 
 
-def may_settle_gross(books: Books, market: MarketRow, accounts: set[bytes]) -> bool:
-    """Return whether a trade may settle gross. Those of the central counterparty or a defaulter wait for a cycle."""
+def has_defaulter(books: Books, market: MarketRow, accounts: set[bytes]) -> bool:
+    """Return whether one of these accounts is a member in default, whose trades are closed out and not retried."""
     members = (member_of(books, market, account) for account in accounts)
-    return market.central_counterparty not in accounts and not any(each and each.is_in_default for each in members)
+    return any(each and each.is_in_default for each in members)
 
 
 def operator_of(books: Books, market: MarketRow) -> bytes:
@@ -203,6 +203,11 @@ def gross_attempt_ms(
         return max(time_ms, calendar.opening_ms(day))
     if time_ms <= (settlement_ms := calendar.settlement_ms(day)):
         return settlement_ms
+    return last_attempt_ms(calendar, day, time_ms)
+
+
+def last_attempt_ms(calendar: CalendarRow, day: int, time_ms: int) -> int:
+    """Return when a trade that has missed a day's settlement time is tried gross."""
     cut_off_ms = calendar.cut_off_ms(day)
     return max(cut_off_ms - LAST_ATTEMPT_MS, (time_ms + cut_off_ms) // 2, time_ms)
 

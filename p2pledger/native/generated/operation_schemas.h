@@ -564,7 +564,13 @@ static const struct field FIELDS_55_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 32, 32},
 };
-static const struct schema SCHEMAS_55[] = {{FIELDS_55_0, 1, 2, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_55_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 1, 0, 16},
+        {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_55[] = {{FIELDS_55_0, 1, 2, 0}, {FIELDS_55_1, 9, 3, 1}, {NULL, 0, 0, 0}};
 
 /* settle */
 static const struct field FIELDS_56_0[] = {

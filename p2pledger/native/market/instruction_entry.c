@@ -372,11 +372,11 @@ static int advance_attempt(struct p2l_dealings *dealings, struct p2l_instruction
         return 0;
     if (p2l_is_overdue(dealings, calendar, row))
         return 0;
-    if (row->holds != 0 || (row->due_kind != DUE_SETTLE && row->due_kind != DUE_RECYCLE))
+    if ((dealings->rules_version < GATE_RECORDED_OBSTACLES || row->due_kind != DUE_RECYCLE) &&
+        (row->holds != 0 || calendar->netting != NETTING_GROSS || (row->due_kind != DUE_SETTLE && row->due_kind != DUE_RECYCLE)))
         return 1;
     due_ms = first_attempt_ms(dealings, calendar, row);
-    return calendar->netting != NETTING_GROSS || due_ms >= row->due_ms ||
-           p2l_instruction_due(&dealings->journal, row, row->due_kind, due_ms);
+    return due_ms >= row->due_ms || p2l_instruction_due(&dealings->journal, row, row->due_kind, due_ms);
 }
 
 /* It is matched: from now on it is due at the settlement times of its calendar, from its day on. The row is not written. */

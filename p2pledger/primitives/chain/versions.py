@@ -195,6 +195,12 @@ class Gate(Enum):
     TRADE_RECORDS = 9, "A trade's instructions, legs and affirmations are stored in one record, in order of entry."
     SPREAD_SWEEP = 9, "A block retires few records, and more only when retirement falls behind."
 
+    RECORDED_OBSTACLES = (
+        9,
+        "A failed attempt records its obstacle, and every market retries until its cut-off.",
+    )
+    LOCKS_RESPECT_DATES = 9, "A lock takes no units that the deliverer's earlier trades need, unless it agrees."
+
     BUNDLES = 9, "Up to 256 independent transactions can share one signature."
 
     def __init__(self, since: int, description: str) -> None:

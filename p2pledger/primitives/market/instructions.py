@@ -287,6 +287,8 @@ class LockInstruction(Operation):
     instruction: Reference
     by: Account
     """A participant, or the venue that sent the instruction."""
+    agreed_by: Annotated[tuple[Account, ...], within(0, 16), since(9)] = ()
+    """Other deliverers that sign. One must if the lock takes units that its trades with an earlier date need."""
 
 
 @dataclass(frozen=True, slots=True)

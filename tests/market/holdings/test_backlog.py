@@ -10,7 +10,7 @@ from p2pledger.market.features.instruments import holder_rules
 from p2pledger.market.features.netting.cycles import CycleRow, Phase
 from p2pledger.market.features.settlement.fails.outages import Outages, Watch
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.market.features.settlement.legacy.waiting import Waiting
 from p2pledger.market.features.settlement.rows import Settlement, expiry_ms
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, Pause, backlog_of, pauses_since
 from p2pledger.market.holdings.due import next_due_ms

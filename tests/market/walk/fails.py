@@ -9,7 +9,7 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.published import PublishedValue, published_key
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
-from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
+from p2pledger.market.features.settlement.legacy.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
 from p2pledger.market.holdings.due import DueKind

@@ -183,6 +183,15 @@ def _frozen_real_time_trade(room: Room) -> list[Operation]:
     return [market, _order(room, orders.Power.FREEZE, account=ALICE), made, affirm(made, "bob")]
 
 
+def _purchase_over_a_cap(room: Room) -> list[Operation]:
+    """Each further one posts cover, which starts a pass over those before it."""
+    market = calendar("CAPS", weekend=(), opening=0, cut_off=1_440)
+    terms = netting.SetNetting(market.by, "CAPS", netting.NettingMode.CASH, (), CASH)
+    days = {"trade_day": room.today, "settle_day": room.today}
+    made = instruct("alice", dvp(price=10**9), "bob", calendar="CAPS", salted=room.salt(), **days)
+    return [market, terms, netting.PostCover(BOB, "CAPS", CASH, 1), made, affirm(made, "bob")]
+
+
 def _full_offering(room: Room) -> list[Operation]:
     issue, made, *_ = offering_draws.opening(room, offerings.Method.PRICE_AUCTION)
     made = replace(made, lot=0)
@@ -217,6 +226,7 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task review_fails": _frozen_real_time_trade,
     "scheduled task requeue_blocked": _frozen_real_time_trade,
     "scheduled task requeue_all": _kinds(fails.SetPriority),
+    "scheduled task requeue_capped": _purchase_over_a_cap,
     "scheduled task serve_queue": _kinds(fails.SetPriority),
     "scheduled task retry_queued": _kinds(fails.SetPriority),
     "scheduled task restate_penalties": lambda room: late_match(room, may_charge=False),

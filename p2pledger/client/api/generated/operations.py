@@ -1014,6 +1014,7 @@ class Operations(Generic[_T]):
         self, /, *,
         instruction: str | bytes | int,
         by: str | bytes,
+        agreed_by: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Validates an instruction and reserves all of its units, which makes it irrevocable."""

@@ -34,7 +34,6 @@ SIGNER_FIELDS: dict[int, tuple[str, ...]] = {
     52: ("account",),  # affirm
     53: ("party",),  # set_hold
     54: ("by",),  # cancel
-    55: ("by",),  # lock_instruction
     56: ("by",),  # settle
     57: ("by",),  # place_offer
     58: ("by",),  # take_offer

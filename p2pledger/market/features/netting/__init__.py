@@ -2,6 +2,7 @@
 
 cycles.py      a cycle's rows: its instructions, and each account's net per asset
 admission.py   selects the instructions of a cycle
+caps.py        trades that wait for room under a net debit cap
 removal.py     removes instructions on a shortfall, and restores them
 novation.py    novation to a central counterparty
 guarantees.py  the central counterparty's exposure to each member, within its cap

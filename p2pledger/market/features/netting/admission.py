@@ -40,6 +40,7 @@ from p2pledger.market.features.settlement.charges import has_split_price
 from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
 from p2pledger.market.features.settlement.former_legs import outturn_assets
+from p2pledger.market.features.settlement.obstacles import LegRefused
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     LegRow,
@@ -252,19 +253,33 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
 
     If that fails, change nothing and return False.
     """
+    return may_use_credit(cycle, trade) and deliver_on_credit(cycle, trade) is None
+
+
+def may_use_credit(cycle: Cycle, trade: Trade) -> bool:
+    """Return whether a trade's cash can be added to the open cycle."""
+    return has_room(cycle, trade) and is_nettable(cycle.books, cycle.place, trade)
+
+
+def has_room(cycle: Cycle, trade: Trade) -> bool:
+    cash = [leg for leg in trade.principal if leg.asset == cycle.market.money]
+    return bool(cash) and _is_within_caps(cycle, cash)
+
+
+def deliver_on_credit(cycle: Cycle, trade: Trade) -> Refused | None:
+    """Settle a trade that may use credit. On failure, change nothing and return the refusal."""
     books, place, market, (identifier, row, legs) = cycle.books, cycle.place, cycle.market, trade
     cash = [leg for leg in trade.principal if leg.asset == market.money]
-    if not cash or not _is_within_caps(cycle, cash) or not is_nettable(books, place, trade):
-        return False
     mark = books.savepoint()
     try:
         draw_commitments(books, place, identifier, row, 0)
         _deliver(books, place, trade, market.money)
         if not cycle.add(cash):
             raise Refused(Reason.OVERFLOW)
-    except Refused:
+    except Refused as refusal:
         books.roll_back_to(mark)
-        return False
+        refusal.__context__ = None  # As in ``attempt_gross``.
+        return refusal.with_traceback(None)
     cycle.put_entry(rank_of(identifier, row), Entry(tuple(cash)))
     cycle.row = replace(cycle.row, entered=cycle.row.entered + 1)
     if not cycle.row.due_ms:
@@ -273,7 +288,7 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
     locked = as_locked(books, row, place.as_of_ms, Moment(place.height, place.time_ms))
     mark_final(books, place, identifier, locked, legs)
     cycle.defer_charges(identifier, trade.charges)
-    return True
+    return None
 
 
 def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
@@ -301,8 +316,12 @@ def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> N
     the instruction.
     """
     spot, outturns = Spot(Bucket.SETTLING, trade.identifier), outturn_assets(books, *trade)
-    for leg in trade.principal:
-        if leg.asset != money:
+    for number, leg in enumerate(trade.legs):
+        if leg.is_charge or leg.asset == money:
+            continue
+        route, is_outturn = (leg.giver, spot, leg.taker, FREE_SPOT), leg.asset in outturns
+        try:
             move(books, place, Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, spot, leg.amount, Cause.OWNER, 0))
-            route, is_outturn = (leg.giver, spot, leg.taker, FREE_SPOT), leg.asset in outturns
             move(books, place, Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=is_outturn))
+        except Refused as refusal:
+            raise LegRefused(refusal, number, require_asset(books, leg.asset).kind) from None

@@ -20,6 +20,7 @@ the close. An idle market costs no work.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import groupby, islice
 from types import MappingProxyType
 from typing import Final
@@ -32,6 +33,7 @@ from p2pledger.market.conditions.markets import MarketRow, market_key_of, market
 from p2pledger.market.conditions.omnibus import in_proportion
 from p2pledger.market.conditions.reorganisations import conversions
 from p2pledger.market.features.netting.admission import as_locked, gather, settle_against_cap, withdraw_promises
+from p2pledger.market.features.netting.caps import attempt_with_credit
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, DeferredCharges, Entry, Net, Phase, cycle_id
 from p2pledger.market.features.netting.debts import carry
@@ -43,6 +45,8 @@ from p2pledger.market.features.settlement.added_charges import pay_or_owe_charge
 from p2pledger.market.features.settlement.charges import charges_of, in_settlement_order
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
+from p2pledger.market.features.settlement.obstacles import CycleRefused
+from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.rows import (
     NEVER,
     InstructionRow,
@@ -51,7 +55,7 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_final, settle_due
+from p2pledger.market.features.settlement.settling import fail_after_part, mark_final, settle_due
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, Postponed, schedule
@@ -92,6 +96,8 @@ def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
         cycle.place = as_of_cut_off(books, place, market.name, row.due_ms)
         if close_out(books, place, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
+        if place.has(Gate.RECORDED_OBSTACLES):
+            return settle_due(books, place, reference, partial(attempt_with_credit, market))
     return settle_due(books, place, reference)
 
 
@@ -340,6 +346,8 @@ def _confirm(cycle: Cycle) -> None:
             note_delay(books, place, row.calendar, cycle.row.due_ms)
             attempted = as_of_cut_off(books, place, row.calendar, cycle.row.closing.time_ms)
             cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry, legs))
+            if place.has(Gate.RECORDED_OBSTACLES):
+                _retry_if_funded(books, attempted, identifier, entry.legs[entry.short_leg])
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_final(books, settled, identifier, locked, legs)
@@ -350,7 +358,13 @@ def _confirm(cycle: Cycle) -> None:
     cycle.row = replace(cycle.row, cursor=key)
 
 
-def _refusal(cycle: Cycle, entry: Entry, legs: Sequence[LegRow]) -> LegRefused:
+def _retry_if_funded(books: Books, place: BlockContext, identifier: bytes, short: LegRow) -> None:
+    """Have a removed trade tried gross if the leg that it lacked is covered now. No further credit would wake it."""
+    if books.holding(short.asset, short.giver).free >= short.amount:
+        requeue(books, replace(place, time_ms=place.as_of_ms), identifier)
+
+
+def _refusal(cycle: Cycle, entry: Entry, legs: Sequence[LegRow]) -> CycleRefused:
     """Return the refusal to record for an instruction that was removed from a cycle.
 
     It is a guard's refusal of the short leg if there is one, and otherwise ``insufficient_free``.
@@ -367,7 +381,7 @@ def _refusal(cycle: Cycle, entry: Entry, legs: Sequence[LegRow]) -> LegRefused:
             refusal = objection
         books.roll_back_to(mark)
     number, _ = in_settlement_order(legs)[entry.short_leg]
-    return LegRefused(refusal, number, require_asset(books, leg.asset).kind)
+    return CycleRefused(refusal, number, require_asset(books, leg.asset).kind)
 
 
 def _end(cycle: Cycle) -> None:

@@ -13,6 +13,7 @@ from p2pledger.market.feature import (
 )
 from p2pledger.market.features.netting import reports, views
 from p2pledger.market.features.netting.attempts import attempt_due, attempt_queued
+from p2pledger.market.features.netting.caps import requeue_capped_page
 from p2pledger.market.features.netting.causes import CAUSES
 from p2pledger.market.features.netting.closing import close_cycle, close_out_member
 from p2pledger.market.features.netting.cover import CoverOutturn, Debt
@@ -65,6 +66,7 @@ NETTING: Final = Feature(
         DueKind.SETTLE: attempt_due,
         DueKind.RECYCLE: attempt_due,
         DueKind.RETRY_QUEUED: attempt_queued,
+        DueKind.REQUEUE_CAPPED: requeue_capped_page,
         DueKind.CYCLE: close_cycle,
         DueKind.DEFAULT: close_out_member,
         DueKind.REVIEW_GUARANTEE: review_guarantee,

@@ -7,6 +7,9 @@ entry/        the operations that enter, correct, affirm, hold and cancel one
 matching/     which instructions state the same trade
 agreement.py  the steps that both share: participants, the match and the end
 settling.py   lock and settlement
+early_locks.py  keeps a lock from taking the units of earlier trades
+obstacles.py  why a trade's last attempt failed, and whose obstacle that is
+failing.py    records a failed attempt
 queue/        failing trades wait on what they lack
 fails/        parts, penalties and outages
 credit/       limits and committed positions

@@ -45,9 +45,9 @@ from p2pledger.market.features.settlement.fails.late_matching import note_agreem
 from p2pledger.market.features.settlement.fails.outages import extended, note_delay
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalties import keep_past_penalties
-from p2pledger.market.features.settlement.fails.waiting import forget_blocked
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.legacy import unordered_index
+from p2pledger.market.features.settlement.legacy.waiting import forget_blocked
 from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.matching.firms import firms_of, legs_by_firm, stated_accounts
 from p2pledger.market.features.settlement.matching.late_sides import may_match_late, with_missed_transformations

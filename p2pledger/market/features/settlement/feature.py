@@ -38,18 +38,18 @@ from p2pledger.market.features.settlement.fails import views as fail_views
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance, check_cover_checks, close_day
 from p2pledger.market.features.settlement.fails.corrections import collect_restated, restate_page
 from p2pledger.market.features.settlement.fails.outages import Outages, Watch
-from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
+from p2pledger.market.features.settlement.fails.parts import Allocator, PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalties import assess_penalties
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty
 from p2pledger.market.features.settlement.fails.retention import RETENTIONS
-from p2pledger.market.features.settlement.fails.retries import retry_funded
-from p2pledger.market.features.settlement.fails.reviews import Review, review_fails
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
-from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.legacy.reindexing import reindex_unmatched
+from p2pledger.market.features.settlement.legacy.retries import retry_funded
+from p2pledger.market.features.settlement.legacy.reviews import Review, review_fails
 from p2pledger.market.features.settlement.legacy.unmatched_review import UnmatchedReview, review_unmatched
+from p2pledger.market.features.settlement.legacy.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
 from p2pledger.market.features.settlement.matching.match_index import Search
@@ -57,6 +57,7 @@ from p2pledger.market.features.settlement.matching.near_matches import AffirmedS
 from p2pledger.market.features.settlement.matching.rekeying import place_again, rekey_instructions
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction, MatchingUpgrade
+from p2pledger.market.features.settlement.obstacles import Obstacle
 from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.rows import QUEUE_ROWS
 from p2pledger.market.features.settlement.queue.serving import serve_queue
@@ -99,11 +100,12 @@ SETTLEMENT: Final = Feature(
         indexes.NewSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
-        *(Blocked, Review, Pass, *QUEUE_ROWS),
+        *(Blocked, Review, Pass, Obstacle, Allocator, *QUEUE_ROWS),
         *(CoverCheck, CutOffBalance, IndebtedCustomer, PastExemption),
     ),
     rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},
-    # SETTLE, RECYCLE and RETRY_QUEUED belong to netting, which passes gross trades on to ``settling.settle_due``.
+    # SETTLE, RECYCLE, RETRY_QUEUED and REQUEUE_CAPPED belong to netting,
+    # which passes gross trades on to ``settling.settle_due``.
     scheduled_tasks={
         DueKind.INSTRUCTION_EXPIRY: expire_instruction,
         DueKind.FORGET_AFFIRMED: forget_affirmed,

@@ -9,7 +9,12 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, gross_attempt_ms, is_netted
+from p2pledger.market.conditions.markets import (
+    LAST_ATTEMPT_MS,
+    first_attempt_ms,
+    gross_attempt_ms,
+    is_netted,
+)
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, put_instruction, with_due
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
@@ -24,6 +29,19 @@ def with_earlier_attempt(books: Books, place: BlockContext, identifier: bytes, r
     if due_ms is None or due_ms >= row.due_ms:
         return row
     return with_due(books, identifier, row, DueKind(row.due_kind), due_ms)
+
+
+def with_agreed_attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Bring a matched trade's attempt forward after an affirmation. Return its row.
+
+    One that has been tried already is tried again as if it had just matched, also on hold: that attempt records the
+    holder's obstacle. Where both legs are netted, that is its next cycle.
+    """
+    if not place.has(Gate.RECORDED_OBSTACLES) or not row.is_agreed or row.due_kind != DueKind.RECYCLE:
+        return with_earlier_attempt(books, place, identifier, row)
+    calendar, day = require_calendar(books, row.calendar), row.effective_day
+    due_ms = first_attempt_ms(books, calendar, day, place.time_ms, place.rules_version, is_ready=not row.holds)
+    return with_due(books, identifier, row, DueKind.RECYCLE, due_ms) if due_ms < row.due_ms else row
 
 
 def with_held_attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
@@ -52,12 +70,17 @@ def retry_in_real_time(books: Books, place: BlockContext, identifier: bytes, row
 def has_settled_early(books: Books, place: BlockContext, row: InstructionRow) -> bool:
     """Return whether a request to lock or settle has nothing left to do. Its sender cannot outrun the ledger.
 
-    Released programs expect a late match to stay open until the next settlement time, so that case counts too.
+    Released programs expect a late match or a fail to stay open until the next settlement time, so these count too.
     """
     if row.settlement is not Settlement.SETTLED or not place.has(Gate.REAL_TIME_SETTLEMENT):
         return False
     calendar, final_ms = require_calendar(books, row.calendar), row.final.time_ms
     if calendar.real_time:
         return True
+    if place.time_ms >= calendar.next_settlement_ms(0, final_ms):
+        return False
     is_late = final_ms >= calendar.cut_off_ms(calendar.day_of(final_ms)) - LAST_ATTEMPT_MS
-    return is_late and place.time_ms < calendar.next_settlement_ms(0, final_ms) and not is_netted(books, row.calendar)
+    if not place.has(Gate.RECORDED_OBSTACLES):
+        return is_late and not is_netted(books, row.calendar)
+    first_ms = first_attempt_ms(books, calendar, row.settle_day, row.entry.time_ms, place.rules_version)
+    return is_late or first_ms < final_ms

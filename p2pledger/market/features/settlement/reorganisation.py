@@ -35,7 +35,7 @@ from p2pledger.market.features.settlement.credit.commitments import (
     return_unused,
 )
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
-from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.legacy.waiting import retry_released
 from p2pledger.market.features.settlement.matching.late_sides import keeps_its_units
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.rows import (

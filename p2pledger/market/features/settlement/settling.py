@@ -14,12 +14,12 @@ unlocked instruction gets the receipt of the block in which it executes, and a l
 Settling an unlocked instruction does both in one step, and writes nothing if either fails.
 
 **Settlement is automatic**: each matched instruction has a scheduled task (``holdings/due.py``) at the settlement time
-of its settlement date. If it cannot settle, it is *failing*, with a reason. It is retried at the settlement time of
-each business day for 20 business days, then cancelled. A locked instruction that an order stops stays *pending* and is
-retried every business day until it settles; if an order seized its reserved units, the rest is returned. A quarantine
-may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See ``fails/``
-for parts, penalties and outages, ``queue/`` for retries, and ``conditions/markets.py`` for the first attempt of a
-trade that matches late or in a real-time market.
+of its settlement date. If it cannot settle, it is *failing*, with a reason. It is retried when its obstacle goes
+(``obstacles.py``), and cancelled after 20 business days. A locked instruction that an order stops stays *pending* and
+is retried every business day until it settles; if an order seized its reserved units, the rest is returned. A
+quarantine may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See
+``fails/`` for parts, penalties and outages, ``queue/`` for retries, and ``conditions/markets.py`` for the first attempt
+of a trade that matches late or in a real-time market.
 
 The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
 both in sync.
@@ -32,20 +32,20 @@ version 8 on, one that the last block before the cut-off has scheduled.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, truncate_rule_name
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.held import disposable
-from p2pledger.market.conditions.markets import gross_attempt_ms
+from p2pledger.market.conditions.markets import gross_attempt_ms, last_attempt_ms
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.reorganisations import Closure, Involved
@@ -57,6 +57,8 @@ from p2pledger.market.features.settlement.charges import in_settlement_order, le
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.credit.usage import draw_commitments, free_credit
 from p2pledger.market.features.settlement.description import describe_instruction
+from p2pledger.market.features.settlement.early_locks import require_earlier_trades_covered
+from p2pledger.market.features.settlement.failing import record_failure
 from p2pledger.market.features.settlement.fails.outages import (
     as_of_cut_off,
     extended,
@@ -71,13 +73,15 @@ from p2pledger.market.features.settlement.fails.parts import (
     may_allow_parts,
     trade_of,
 )
-from p2pledger.market.features.settlement.fails.penalties import note_fail, note_part
+from p2pledger.market.features.settlement.fails.penalties import note_part
 from p2pledger.market.features.settlement.fails.settings import open_day
-from p2pledger.market.features.settlement.fails.waiting import list_for_retry
 from p2pledger.market.features.settlement.former_legs import agreed_legs, outturn_assets
+from p2pledger.market.features.settlement.legacy.queueing import list_failure
 from p2pledger.market.features.settlement.market_claims import note_claims
+from p2pledger.market.features.settlement.obstacles import LegRefused, Obstacle, short_leg_of, unfunded_leg_of
 from p2pledger.market.features.settlement.queue.floods import defer_refused
-from p2pledger.market.features.settlement.queue.listing import enqueue_fail, leave_queue
+from p2pledger.market.features.settlement.queue.listing import free_units_needed, leave_queue
+from p2pledger.market.features.settlement.queue.pauses import pause_after_part
 from p2pledger.market.features.settlement.real_time import has_settled_early
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -89,7 +93,6 @@ from p2pledger.market.features.settlement.rows import (
     Moment,
     Processing,
     Settlement,
-    leg_rule,
     legs_of,
     principal_of,
     put_instruction,
@@ -131,13 +134,8 @@ __all__ = [
 ]
 
 
-class LegRefused(Refused):
-    """The refusal of one leg, with the leg's number and the kind of its asset."""
-
-    def __init__(self, refusal: Refused, index: int, kind: AssetKind) -> None:
-        super().__init__(refusal.reason, leg_rule(index, refusal), refusal.missing)
-        self.index = index
-        self.kind = kind
+Attempt: TypeAlias = Callable[[Books, BlockContext, bytes, InstructionRow], Refused | None]
+"""Tries to settle an instruction. On failure it writes nothing, and returns the refusal."""
 
 
 # Lock -----------------------------------------------------------------------------------------------------------------
@@ -242,6 +240,8 @@ def lock_instruction(
     settle_from_ms = calendar.opening_ms(day)
     if (due_ms := gross_attempt_ms(books, calendar, day, place.time_ms, place.rules_version)) is None:
         due_ms = calendar.next_settlement_ms(day, max(place.time_ms, settle_from_ms))
+        if place.has(Gate.RECORDED_OBSTACLES) and due_ms > calendar.cut_off_ms(day):
+            due_ms = last_attempt_ms(calendar, day, place.time_ms)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     locked = replace(
         row,
@@ -447,9 +447,10 @@ class LockInstructionRule:
     """Validates an instruction and reserves all of its units, which makes it irrevocable.
 
     who may     a participant; a venue for its own instructions only
-    signed by   by
+    signed by   by, and agreed_by
     needs       an accepted, matched instruction that all participants have affirmed and none holds; a cut-off that has
-                not passed; permission, venue and eligibility for every leg; enough free units of every deliverer
+                not passed; permission, venue and eligibility for every leg; enough free units of every deliverer;
+                from rules version 9 on, the signature of each deliverer whose trades with an earlier date need them
     changes     the units move from free to settling; the time, rules version and calendar times are recorded;
                 settlement is scheduled. Nothing, if it has settled in a real-time market
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
@@ -458,6 +459,7 @@ class LockInstructionRule:
 
     def must_sign(self, books: Books, operation: LockInstruction) -> Iterator[bytes]:
         yield operation.by
+        yield from operation.agreed_by
 
     def execute(self, books: Books, operation: LockInstruction, place: BlockContext) -> None:
         permissions.require(books, place, operation.by, operation.code)
@@ -467,8 +469,10 @@ class LockInstructionRule:
             return
         if row.is_open and row.is_locked:
             raise Refused(Reason.IRREVOCABLE)
+        taken = free_units_needed(books, identifier, row) if place.has(Gate.LOCKS_RESPECT_DATES) else {}
         locked, _ = lock_instruction(books, place, identifier, row, operation.code)
         put_instruction(books, identifier, locked)
+        require_earlier_trades_covered(books, place, operation, locked, taken)
 
 
 class SettleRule:
@@ -502,7 +506,20 @@ class SettleRule:
 # Scheduled tasks ------------------------------------------------------------------------------------------------------
 
 
-def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
+def attempt_gross(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+    """Try to settle an instruction. On failure, write nothing and return the refusal."""
+    mark = books.savepoint()
+    try:
+        settle_instruction(books, place, identifier, row, 0)
+    except Refused as refusal:
+        books.roll_back_to(mark)
+        # Its tracebacks would form a cycle with the caller's frame, which keeps this block's whole state in memory.
+        refusal.__context__ = None
+        return refusal.with_traceback(None)
+    return None
+
+
+def settle_due(books: Books, place: BlockContext, reference: bytes, attempt: Attempt = attempt_gross) -> int:
     """Scheduled task: one settlement attempt. The cost is the number of legs."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or not row.is_principal:
@@ -510,9 +527,9 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
     if is_postponed(books, place, reference, row):
         return 1
     stored, row = row, moved_on(books, with_redemptions(books, place, reference, row))
-    refusal = _attempt(books, place, reference, row)
+    refusal = attempt(books, place, reference, row)
     if refusal is not None:  # Only then, because the core settles without noting delays.
-        if row is stored and defer_refused(books, place, reference, row, refusal.reason, _unfunded_leg_of(refusal)):
+        if row is stored and defer_refused(books, place, reference, row, refusal.reason, unfunded_leg_of(refusal)):
             return 1
         note_delay(books, place, row.calendar, row.due_ms)
         place = place if row.is_locked else as_of_cut_off(books, place, row.calendar, row.due_ms)
@@ -520,10 +537,11 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         if row.due_ms <= later.expires_ms < place.as_of_ms and not row.is_locked and backlog_of(books) is not None:
             later = with_another_day(require_calendar(books, row.calendar), place, later)  # It had no chance.
         if place.cut_off_ms or row.expires_ms < place.time_ms <= later.expires_ms:
-            row, refusal = later, _attempt(books, place, reference, later)
+            row, refusal = later, attempt(books, place, reference, later)
     if refusal is None or _settles_before_closure(books, place, reference, row):
         return row.leg_count
-    return row.leg_count + fail_after_part(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
+    row = replace(row, due_kind=0, due_ms=0)
+    return row.leg_count + fail_after_part(books, place, reference, row, refusal, attempt)
 
 
 def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
@@ -537,7 +555,7 @@ def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes
         return False
     closes_ms = (each for leg in legs_of(books, identifier) for each in _closing_times(books, leg.asset))
     is_overtaken = any(row.due_ms <= each <= calendar.next_settlement_ms(0, place.time_ms) for each in closes_ms)
-    return is_overtaken and _attempt(books, replace(place, cut_off_ms=cut_off_ms), identifier, row) is None
+    return is_overtaken and attempt_gross(books, replace(place, cut_off_ms=cut_off_ms), identifier, row) is None
 
 
 def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
@@ -550,41 +568,26 @@ def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
     yield from (x.record_ms for x in actions if x.terms.asset == asset and x.status is ActionStatus.ANNOUNCED)
 
 
-def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
-    """Try to settle an instruction. On failure, write nothing and return the refusal."""
-    mark = books.savepoint()
-    try:
-        settle_instruction(books, place, identifier, row, 0)
-    except Refused as refusal:
-        books.roll_back_to(mark)
-        # Its tracebacks would form a cycle with the caller's frame, which keeps this block's whole state in memory.
-        refusal.__context__ = None
-        return refusal.with_traceback(None)
-    return None
-
-
-def fail_after_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> int:
+def fail_after_part(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    refusal: Refused,
+    attempt: Attempt = attempt_gross,
+    removal: Obstacle | None = None,
+) -> int:
     """Settle the covered part gross if the sides allow it, and mark any rest as failing. Return the added cost."""
     if row.is_locked or short_leg_of(refusal) is None or not _settles_in_part(books, place, identifier, row):
-        mark_failing(books, place, identifier, row, refusal)
+        mark_failing(books, place, identifier, row, refusal, removal)
         return 0
     # The rest is tried at once, to learn who is short of it. That need not be the same side.
     rest = require_instruction(books, identifier)
-    if (short := _attempt(books, place, identifier, rest)) is not None:
-        mark_failing(books, place, identifier, rest, short)
+    if (short := attempt(books, place, identifier, rest)) is not None:
+        mark_failing(books, place, identifier, rest, short, removal)
+        if place.has(Gate.RECORDED_OBSTACLES):
+            pause_after_part(books, place, identifier)
     return row.leg_count
-
-
-def short_leg_of(refusal: Refused) -> int | None:
-    """Return the leg whose deliverer is short; None for any other cause."""
-    is_short = refusal.reason in (Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION)
-    return refusal.index if is_short and isinstance(refusal, LegRefused) else None
-
-
-def _unfunded_leg_of(refusal: Refused) -> int | None:
-    """Return the leg that further units may cure. They can also make up for frozen ones."""
-    is_frozen = refusal.reason is Reason.ORDER_STOPS
-    return refusal.index if is_frozen and isinstance(refusal, LegRefused) else short_leg_of(refusal)
 
 
 def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
@@ -607,13 +610,19 @@ def _first_deliverer(books: Books, identifier: bytes) -> bytes:
     return principal_legs(legs_of(books, identifier))[0].giver
 
 
-def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> None:
+def mark_failing(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    refusal: Refused,
+    removal: Obstacle | None = None,
+) -> None:
     """Record why an instruction could not settle, and schedule its retry; or cancel it if it has expired.
 
     Every failed automatic attempt ends here. A ``LegRefused`` names the leg, and so the side, that is short. It never
-    refuses.
+    refuses. ``record_failure`` explains ``removal``.
     """
-    reason, rule = _iso_reason(refusal), truncate_rule_name(refusal.rule)
     row, calendar = extended(books, row), require_calendar(books, row.calendar)
     if place.cut_off_ms:
         place = replace(place, time_ms=place.cut_off_ms)  # No units move from here on.
@@ -625,7 +634,6 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
             )
             return
         row = replace(row, settlement=Settlement.PENDING)
-        reason = IsoReason.SBLO if refusal.reason is Reason.QUARANTINED else reason
     elif place.time_ms > row.expires_ms:
         terminate(
             books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
@@ -633,35 +641,15 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
         return
     elif refusal.reason is not Reason.TOO_EARLY:
         row = replace(row, settlement=Settlement.FAILING)
-    if place.has(Gate.SETTLEMENT_QUEUE):
-        again_ms = enqueue_fail(books, place, identifier, row, None if row.is_locked else _unfunded_leg_of(refusal))
+    if place.has(Gate.RECORDED_OBSTACLES):
+        row = record_failure(books, place, identifier, row, refusal, removal)
     else:
-        again_ms = list_for_retry(books, place, identifier, row, short_leg_of(refusal))
+        row = list_failure(books, place, identifier, row, refusal)
     if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
-        note_fail(books, place, identifier, row, short_leg_of(refusal))
         day = open_day(calendar, place.time_ms)
         if place.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
             start_watch(books, place, calendar, day)
-    row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
-    put_instruction(books, identifier, replace(row, reason=reason, rule=rule))
-
-
-_ISO_REASONS: Final[Mapping[Reason, IsoReason]] = MappingProxyType(
-    {
-        Reason.NOT_MATCHED: IsoReason.NMAT,
-        Reason.ON_HOLD: IsoReason.PREA,
-        Reason.LATE: IsoReason.LATE,
-        Reason.TOO_EARLY: IsoReason.FUTU,
-        Reason.ORDER_STOPS: IsoReason.SBLO,
-    }
-)
-
-
-def _iso_reason(refusal: Refused) -> IsoReason:
-    """Return the ISO 20022 reason code for a refusal; NARR if only the rule's name explains it."""
-    if refusal.reason is Reason.INSUFFICIENT_FREE and isinstance(refusal, LegRefused):
-        return IsoReason.MONY if refusal.kind is AssetKind.MONEY else IsoReason.LACK
-    return _ISO_REASONS.get(refusal.reason, IsoReason.NARR)
+    put_instruction(books, identifier, row)
 
 
 def _reserved(books: Books, identifier: bytes) -> dict[tuple[bytes, bytes], tuple[int, int]]:

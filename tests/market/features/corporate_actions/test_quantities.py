@@ -18,7 +18,7 @@ REASONS = {
     },
     "the follower of its record rewrites, cancels or retries it": {
         "settlement": "InstructionRow Statement UseRow LimitUsage Waiting WaitByRank HoldingQueue"
-        " StoppedDelivery CoverCheck CutOffBalance",
+        " StoppedDelivery Obstacle CoverCheck CutOffBalance",
         "exchange": "OpenOrder Level Ticker Uncrossing Interest",
         "orders": "OrderRow Restated",
         "offerings": "BidLevel",

@@ -13,7 +13,7 @@ from p2pledger.market.features.netting.defaults import CLOSED_OUT
 from p2pledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.market.instructions import SetHold
+from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.netting import (
     DeclareDefault,
     JoinMarket,
@@ -73,6 +73,7 @@ def test_securities_settle_at_once_and_cash_at_the_close() -> None:
     world.refuse("bad_netting", LeaveMarket(BOB, NET), "bob", "sse", rule="cycle 1 has to close first")
     assert all(is_settled(world, each) for each in trades)
     assert (world.free("bob", BOND), world.free("bob", CASH), state(world, over).reason) == (30, 3_000, "MONY")
+    world.do([Cancel(over, account(name)) for name in ("bob", "carol")], "bob", "carol")  # The close would make room.
     assert closed(world).settled == 2
     assert (world.free("alice", CASH), losses(world, "bob")) == (3_000, {})
     world.do(LeaveMarket(BOB, NET), "bob", "sse")

@@ -31,7 +31,12 @@ def test_the_task_names_the_trade_that_the_queue_leaves_short(urgent, hour):
 
 @pytest.mark.parametrize(
     ("real_time", "hour", "deadline_ms"),
-    [(True, 15, at(TODAY, 16) + 999), (True, 17, at(TODAY + 1, 8)), (False, 15, at(TODAY + 1, 14))],
+    [
+        (True, 15, at(TODAY, 16) + 999),
+        (True, 17, at(TODAY + 1, 8)),
+        (False, 15, at(TODAY, 16) + 999),
+        (False, 17, at(TODAY + 1, 14)),
+    ],
 )
 def test_a_fail_is_to_be_covered_by_the_cut_off_while_its_queue_is_served(real_time, hour, deadline_ms):
     world = founded()

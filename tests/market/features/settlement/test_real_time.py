@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.features.settlement.fails import reviews
+from p2pledger.market.features.settlement.legacy import reviews
 from p2pledger.market.features.settlement.queue.turns import TURN_STEPS
 from p2pledger.market.features.settlement.rows import IsoReason, Settlement
 from p2pledger.market.holdings.movement import MovedInBulk
@@ -127,7 +127,7 @@ def test_cover_after_the_cut_off_settles_at_the_opening_with_one_penalty():
 @pytest.mark.parametrize("rules_version", [7, 8])
 def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch, rules_version):
     monkeypatch.setattr(reviews, "WAITING_PAGE", 5)
-    monkeypatch.setattr("p2pledger.market.features.settlement.fails.waiting.MAX_SAMPLED", 1)
+    monkeypatch.setattr("p2pledger.market.features.settlement.legacy.waiting.MAX_SAMPLED", 1)
     world, names = opened(rules_version=rules_version), [name for name in ROLES if name != "bob"][:12]
     trades = [agreed(world, chain((name, "bob"), SHARE, 5_000))[0] for name in names]
     for name, trade in zip(names, trades, strict=True):

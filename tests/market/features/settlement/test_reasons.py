@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from dataclasses import replace
 
 import pytest
@@ -198,10 +199,11 @@ def test_each_side_reads_its_own_code_for_a_shortage(
 def test_who_has_enough_by_now_is_not_said_to_lack_anything(world: World) -> None:
     trade = matched(world, dvp(quantity=5_000))
     world.wait_until(reasons(world, trade).told.line.due_ms)
-    world.do(Issue(BOND, ALICE, 4_000), "issuer")
-    told = reasons(world, trade)
+    funding, other = Issue(BOND, ALICE, 4_000), copy(world)  # The next block would retry the trade.
+    other.do(funding, "issuer")
+    told = reasons(other, trade)
     assert (told.why, told.short) == ("alice lacked DE0005140008@CSDC, but now has enough", ())
-    world.do(Transfer(BOB, ALICE, CASH, world.free("bob", CASH)), "bob")
+    world.do([funding, Transfer(BOB, ALICE, CASH, world.free("bob", CASH))], "issuer", "bob")
     assert reasons(world, trade).why.startswith("alice lacked DE0005140008@CSDC, but now has enough; bob lacks ")
 
 

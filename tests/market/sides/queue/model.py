@@ -264,8 +264,6 @@ class Model:
         for trade in self.open.values():
             if trade.first_attempt and trade.first_attempt > self.now:
                 continue
-            if trade.last_attempt == self.now and not self.rules.retries:
-                continue
             for holding, needed in trade.waits_for.items():
                 if self.balances[holding] >= needed:
                     queues.setdefault(holding, []).append(trade)

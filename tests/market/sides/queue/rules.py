@@ -35,14 +35,9 @@ class Rules(NamedTuple):
     def queue_start(self):
         return OPENING if self.is_real_time else SETTLEMENT
 
-    @property
-    def retries(self):
-        return self.is_real_time or self.has_penalties
-
     def is_queue_served(self, time):
         day, second = divmod(time, DAY)
-        end = CUT_OFF if self.retries else SETTLEMENT + 1
-        return is_business_day(day) and self.queue_start <= second < end
+        return is_business_day(day) and self.queue_start <= second < CUT_OFF
 
     def first_attempt(self, now, settlement_date, is_held):
         day = next(day for day in count(settlement_date) if is_business_day(day) and now < cut_off(day))

@@ -46,6 +46,7 @@ from tests.market.walk.books.charges import Charges
 from tests.market.walk.books.company_records import CompanyRecords
 from tests.market.walk.books.contracts import Contracts
 from tests.market.walk.books.customers import Customers
+from tests.market.walk.books.cut_offs import CutOffs
 from tests.market.walk.books.cycles import Cycles
 from tests.market.walk.books.debts import Debts
 from tests.market.walk.books.event_order import EventOrder
@@ -112,6 +113,7 @@ class Auditor:
         self._instructions = Instructions(self.counts)
         self._sides = Sides(self.counts)
         self._real_time = RealTime(self.counts)
+        self._cut_offs = CutOffs(self.counts)
         self._stops = Stops(self.counts)
         self._charges = Charges(self.counts)
         self._limits = Limits(self.counts)
@@ -284,6 +286,7 @@ class Auditor:
         self._findings += self._instructions.block(block)
         self._findings += self._sides.block(block)
         self._findings += self._real_time.block(block)
+        self._findings += self._cut_offs.block(block, place)
         self._findings += self._stops.block(block)
         self._findings += self._charges.block(block)
         self._findings += self._limits.block(block)

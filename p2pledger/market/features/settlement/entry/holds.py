@@ -7,7 +7,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.features.settlement.fails.parts import allocations_of
-from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.legacy.waiting import retry_released
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_held_attempt
 from p2pledger.market.features.settlement.rows import (

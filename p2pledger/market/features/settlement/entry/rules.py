@@ -53,7 +53,7 @@ from p2pledger.market.features.settlement.matching.linking import require_no_con
 from p2pledger.market.features.settlement.matching.placing import place_instruction, withdraw
 from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade, subject_of, unlist
 from p2pledger.market.features.settlement.matching.venue_reports import cancel_in_doubt, place_report
-from p2pledger.market.features.settlement.real_time import with_earlier_attempt
+from p2pledger.market.features.settlement.real_time import with_agreed_attempt
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
     NEVER,
@@ -283,7 +283,7 @@ class AffirmRule:
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:
             use_limits(books, identifier, row, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
-            row = with_earlier_attempt(books, place, identifier, row)
+            row = with_agreed_attempt(books, place, identifier, row)
             put_instruction(books, identifier, row)
             note_agreement(books, place, identifier, row, operation.account)
         elif not row.counterparty:

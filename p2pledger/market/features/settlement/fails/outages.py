@@ -139,7 +139,8 @@ def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> 
         calendar = require_calendar(books, name)
         cut_off_ms = calendar.cut_off_ms(calendar.day_of(due_ms))
         is_last = cut_off_ms - MIN_PAUSE_MS < due_ms <= cut_off_ms < place.time_ms
-        if is_last and open_day(calendar, due_ms) is not None and (calendar.real_time or fail_rules_of(books, name)):
+        retries = place.has(Gate.RECORDED_OBSTACLES) or calendar.real_time or fail_rules_of(books, name)
+        if is_last and open_day(calendar, due_ms) is not None and retries:
             return replace(place, cut_off_ms=cut_off_ms)
     return after_backlog(books, place, name, due_ms)
 

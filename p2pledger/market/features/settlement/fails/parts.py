@@ -57,11 +57,6 @@ __all__ = [
 
 _MOST_LEGS: Final = 16
 _REFERENCE_BYTES: Final = 35
-_MAX_PARTS: Final = 16
-"""The most parts of one instruction; after these it waits for its full amount.
-
-Two opposite trades could otherwise pass one unit back and forth until both are settled.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +98,19 @@ class PieceOf(PartRow):
     kind: ClassVar[int] = 65
 
     original: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Allocator(PartRow):
+    """The account that has taken a firm's place in an allocation to another party. Keyed by allocation and firm.
+
+    The block account stays a participant, and so can hold the allocation. It then pays as that account would.
+    """
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 26
+
+    heir: bytes
 
 
 def link_piece(books: Books, piece: bytes, original: bytes) -> None:
@@ -181,10 +189,6 @@ def allocations_of(books: Books, block: bytes) -> list[bytes]:
     return [each for each in identifiers if books.row(InstructionRow, each)]
 
 
-def has_parts_left(books: Books, identifier: bytes) -> bool:
-    return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
-
-
 def may_allow_parts(books: Books, account: bytes) -> bool:
     """Return False if an account has never answered. Most have not, and this is cheaper than a refusal."""
     return any(books.rows(PartialConsent, PartialConsent.prefix(account)))
@@ -197,8 +201,7 @@ def smallest_part(books: Books, identifier: bytes, row: InstructionRow) -> Fract
         least = max(1, _least_quantity(books, identifier, row, trade.sides, trade.delivery.asset))
     except Refused:
         return None
-    is_possible = least < trade.delivery.amount and has_parts_left(books, identifier)
-    return Fraction(least, trade.delivery.amount) if is_possible else None
+    return Fraction(least, trade.delivery.amount) if least < trade.delivery.amount else None
 
 
 def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: bytes, piece: bytes, heir: bytes) -> None:

@@ -1,6 +1,6 @@
 """Penalties: quantity x reference price x daily rate, for each business day on which one side made a trade fail.
 
-    pending    settlement was attempted between opening and cut-off, and a side was short or on hold
+    pending    settlement was attempted between opening and cut-off, and a participant's obstacle stopped it
     late       the cut-off has passed; the next block shows whether the network was running (``outages.py``)
     dropped    the trade was settled, locked or cancelled by the cut-off, or could not have settled that day
     unpriced   no fresh reference price exists; rechecked after each cut-off
@@ -26,8 +26,9 @@ from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.exemptions import PastExemption, cannot_move, could_not_move, had_ended_freeze
-from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.conditions.orders import OrderRow, rows_over
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.charges import legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.credit.usage import commitments_of, committed_to
 from p2pledger.market.features.settlement.description import opposing_parties
@@ -39,9 +40,11 @@ from p2pledger.market.features.settlement.fails.outages import (
     watch_due_ms,
     with_another_day,
 )
+from p2pledger.market.features.settlement.fails.parts import Allocator
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.fails.pricing import reference_price, with_amount
 from p2pledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
+from p2pledger.market.features.settlement.obstacles import Obstacle, owners_of, removal_of
 from p2pledger.market.features.settlement.queue.listing import deliveries_of, wait_for_rule
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
 from p2pledger.market.features.settlement.rows import (
@@ -61,6 +64,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.fails import SetFailRules
+from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import NO_RATE
 
@@ -69,8 +73,8 @@ __all__ = ["assess_penalties", "note_fail", "note_part"]
 _YEAR_DAYS: Final = 360
 
 
-def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
-    """Write today's pending penalties after a failed attempt. Before version 8, the last attempt decides them."""
+def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle) -> None:
+    """After a failed attempt, replace today's pending penalties by those of the obstacle's owners."""
     rules = fail_rules_of(books, row.calendar)
     if rules is None or row.affirmed != row.participants:
         return
@@ -90,18 +94,36 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         if queued_trade(books, identifier) is not None:  # The exemption may end before the cut-off.
             wait_for_rule(books, place, identifier, row)
         return
-    if short_leg is None:
-        at_fault = [account for account, said in participants_of(books, identifier) if said.held]
-    else:
-        at_fault = [legs[short_leg].giver]
+    at_fault = owners_of(books, identifier, obstacle)
     penalties = list(_pending_penalties(books, place, rules, row, legs, at_fault, day))
+    if place.has(Gate.RECORDED_OBSTACLES):
+        for account, sides in _sides_of_outsiders(books, place, identifier, legs, at_fault):
+            for penalty in _pending_penalties(books, place, rules, row, legs, sides, day):
+                penalties.append(replace(penalty, debtor=account, is_delivery=False))
     for penalty in penalties:
         books.put(Penalty, penalty.key_under(identifier), penalty)
         _assess_after_cut_off(books, place, identifier, calendar.cut_off_ms(day) + 1)
         if place.has(Gate.NO_FAULT_NO_PENALTY):
             start_watch(books, place, calendar, day)
-    if penalties and short_leg is not None and place.has(Gate.PENALTIES_BY_DATE):
-        _add_checks(books, place, identifier, row, day, checked_holdings(books, place, legs, legs[short_leg]))
+    if penalties and obstacle.owner and place.has(Gate.PENALTIES_BY_DATE):
+        _add_checks(books, place, identifier, row, day, checked_holdings(books, place, legs, legs[obstacle.leg]))
+
+
+def _sides_of_outsiders(
+    books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], at_fault: Sequence[bytes]
+) -> Iterator[tuple[bytes, list[bytes]]]:
+    """Yield each account at fault that is no side of the trade, with the accounts in whose place it pays.
+
+    A block account pays as the side that it has allocated. Any other, such as a venue, pays as the deliverers.
+    """
+    party_of, principal = opposing_parties(books, place, legs), principal_legs(legs)
+    sides = {party_of(account) for leg in principal for account in (leg.giver, leg.taker)}
+    for account in {party_of(each): each for each in at_fault if party_of(each) not in sides}.values():
+        if allocator := books.row(Allocator, Allocator.key(identifier, holder_of(books, account))):
+            yield account, [allocator.heir]
+        else:
+            deliveries = [leg for leg in principal if require_asset(books, leg.asset).kind is not AssetKind.MONEY]
+            yield account, [leg.giver for leg in deliveries or principal]
 
 
 def _pending_penalties(
@@ -121,8 +143,9 @@ def _pending_penalties(
 def _add_checks(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, day: int, holdings: Sequence[bytes]
 ) -> None:
-    """Note what each of these holdings pays if it is short at the cut-off. In a netted market the cycle decides."""
-    if not holdings or is_netted(books, row.calendar) or (rules := fail_rules_of(books, row.calendar)) is None:
+    """Note what each of these holdings pays if it is short at the cut-off."""
+    holdings = _checkable_holdings(books, place, identifier, row, holdings) if holdings else ()
+    if not holdings or (rules := fail_rules_of(books, row.calendar)) is None:
         return
     legs, commitments = legs_of(books, identifier), commitments_of(books, identifier, row)
     owed = deliveries_of(legs)
@@ -133,6 +156,18 @@ def _add_checks(
         balance = follow_balance(books, place, holding, commitment, row.calendar, day)
         check = CoverCheck(balance, needed, penalties, is_complete, min(committed, U64_MAX))
         books.put(CoverCheck, CoverCheck.key(identifier, day.to_bytes(4), bytes((position,))), check)
+
+
+def _checkable_holdings(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes]
+) -> Sequence[bytes]:
+    """Leave out the holdings whose balance proves no fault, because their market nets them."""
+    market = market_of(books, row.calendar)
+    if market is None or market.mode is NettingMode.GROSS:
+        return holdings
+    if not place.has(Gate.RECORDED_OBSTACLES) or removal_of(books, identifier) is not None:
+        return ()
+    return [each for each in holdings if market.mode is NettingMode.BOTH or each[:16] != market.money]
 
 
 def _may_differ_from_cut_off(books: Books, identifier: bytes) -> bool:

@@ -17,7 +17,7 @@ from p2pledger.market.conditions.exemptions import PastExemption
 from p2pledger.market.conditions.needed import EVERY_SUBJECT, Need, needed
 from p2pledger.market.conditions.published import name_digest
 from p2pledger.market.feature import LONG_AGO_MS, Retention
-from p2pledger.market.features.settlement.fails.parts import PartialConsent
+from p2pledger.market.features.settlement.fails.parts import Allocator, PartialConsent
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.former_legs import former_legs
 from p2pledger.market.features.settlement.market_claims import LateLeg
@@ -50,6 +50,10 @@ def _consent_finished_ms(books: Books, key: bytes, row: PartialConsent) -> int |
     A consent for a security or for all, whose scope has at most 16 bytes, is standing data and never finished.
     """
     return LONG_AGO_MS if any(key[49:65]) and not _is_open(books, key[33:65]) else None
+
+
+def _allocator_finished_ms(books: Books, key: bytes, row: Allocator) -> int | None:
+    return None if _is_open(books, key[1:33]) else LONG_AGO_MS
 
 
 def _exemption_finished_ms(books: Books, key: bytes, row: PastExemption) -> int | None:
@@ -105,4 +109,5 @@ RETENTIONS: Final = (
     Retention(Penalty, _penalty_finished_ms, _delete),
     Retention(PartialConsent, _consent_finished_ms, _delete),
     Retention(PastExemption, _exemption_finished_ms, _delete, gate=Gate.PENALTIES_BY_DATE),
+    Retention(Allocator, _allocator_finished_ms, _delete, gate=Gate.RECORDED_OBSTACLES),
 )

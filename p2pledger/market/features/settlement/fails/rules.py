@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -16,8 +16,10 @@ from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import holder_of, same_party, side_of
 from p2pledger.market.features.settlement.agreement import terminate, with_participant
 from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit, use_allocated
+from p2pledger.market.features.settlement.description import opposing_parties
 from p2pledger.market.features.settlement.fails.outages import watch_daily
 from p2pledger.market.features.settlement.fails.parts import (
+    Allocator,
     PartialConsent,
     Pieces,
     Trade,
@@ -33,7 +35,7 @@ from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.matching.linking import require_no_conflict
 from p2pledger.market.features.settlement.matching.trade_keys import reference_of
 from p2pledger.market.features.settlement.matching.venue_reports import place_allocations
-from p2pledger.market.features.settlement.queue.listing import requeue
+from p2pledger.market.features.settlement.queue.listing import requeue, requeue_rest
 from p2pledger.market.features.settlement.queue.rules import SetPriorityRule
 from p2pledger.market.features.settlement.queue.waking import requeue_all
 from p2pledger.market.features.settlement.real_time import retry_in_real_time
@@ -41,6 +43,7 @@ from p2pledger.market.features.settlement.rows import (
     ALLOCATED,
     InstructionRow,
     IsoReason,
+    LegRow,
     Matched,
     Processing,
     Settlement,
@@ -210,7 +213,7 @@ class SettlePartRule:
         require_revocable(row)
         trade = trade_of(books, identifier, row, operation.asset)
         settle_part(books, place, identifier, row, trade, operation.quantity, operation.code)
-        requeue(books, place, identifier)
+        requeue_rest(books, place, identifier, trade.delivery)
 
 
 class AllocateBlockRule:
@@ -261,6 +264,8 @@ class AllocateBlockRule:
             made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
             if place.has(Gate.FIRMS_ARE_RESPONSIBLE):
                 use_allocated(books, piece, made, cut)
+            if place.has(Gate.RECORDED_OBSTACLES):
+                _note_allocators(books, place, identifier, piece, legs, swap)
             made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
             put_instruction(books, piece, replace(made, reason=reason))
             for side in rest.sides:
@@ -308,6 +313,18 @@ class AllocateBlockRule:
         if silent and members.get(account) and any(each.account != account for each in operation.allocations):
             raise Refused(Reason.BAD_PART, "the other side signs an allocation away from a member's cover")
         require_consent(books, block, row, silent, delivery.asset, min(quantities))
+
+
+def _note_allocators(
+    books: Books, place: BlockContext, block: bytes, piece: bytes, legs: Sequence[LegRow], swap: Mapping[bytes, bytes]
+) -> None:
+    """Note whose place the block account had, and those of earlier blocks, if it is no longer a side's party."""
+    for key, earlier in list(books.rows(Allocator, Allocator.prefix(block))):
+        books.put(Allocator, Allocator.key(piece, key[33:65]), Allocator(swap.get(earlier.heir, earlier.heir)))
+    party_of = opposing_parties(books, place, legs)
+    for account, heir in swap.items():
+        if party_of(account) != party_of(heir):
+            books.put(Allocator, Allocator.key(piece, holder_of(books, account)), Allocator(heir))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

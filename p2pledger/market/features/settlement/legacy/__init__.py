@@ -8,4 +8,8 @@ placing.py           the matching rule of version 8
 linking.py           links a side to its trade, in version 8
 joining.py           joins two halves, before version 9
 earlier_trades.py    finds the trades that have no trade key yet
+waiting.py           the lists of failing trades in versions 5 to 7
+retries.py           their retries when units arrive
+reviews.py           their passes, in version 7
+queueing.py          failed attempts before version 9
 """

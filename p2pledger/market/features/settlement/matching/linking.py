@@ -34,7 +34,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     unlist_by_terms,
     with_equal_terms,
 )
-from p2pledger.market.features.settlement.real_time import with_earlier_attempt
+from p2pledger.market.features.settlement.real_time import with_agreed_attempt
 from p2pledger.market.features.settlement.record import TradeId, TradeRecord
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -128,7 +128,7 @@ def with_affirmation(
     books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=True))
     trade = replace(trade, affirmed=trade.affirmed + 1)
     use_limits(books, identifier, trade, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
-    trade = with_earlier_attempt(books, place, identifier, trade)
+    trade = with_agreed_attempt(books, place, identifier, trade)
     note_agreement(books, place, identifier, trade, account)
     return trade
 

@@ -7,6 +7,7 @@ waking.py     which changes of a block end a wait
 serving.py    which trade is next
 attempts.py   first attempts and retries
 stopped.py    trades that a rule stops, and which keep their rank
+pauses.py     trades with many parts, which keep their rank too
 floods.py     first attempts that give way in a flood of fails
 gridlock.py   trades that are covered only together
 """

@@ -10,37 +10,37 @@ from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.conditions.markets import is_netted, market_of, may_settle_gross
+from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_netted, market_of
 from p2pledger.market.feature import Handler
 from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
-from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.fails.settings import open_day
+from p2pledger.market.features.settlement.legacy.queueing import list_between_cycles, may_settle_gross
+from p2pledger.market.features.settlement.obstacles import removal_of
 from p2pledger.market.features.settlement.queue.floods import defer_in_flood
 from p2pledger.market.features.settlement.queue.gridlock import resolve_gridlock
 from p2pledger.market.features.settlement.queue.listing import (
     clear_entries,
     deliveries_of,
-    enqueue_fail,
     next_review_ms,
     paced_review_ms,
     wait_on,
 )
+from p2pledger.market.features.settlement.queue.pauses import overtaken_pauses
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, StoppedTotal, queue_of, queued_trade
 from p2pledger.market.features.settlement.queue.serving import gives_way
 from p2pledger.market.features.settlement.queue.stopped import overtaken_holdings, recheck_before_ms, requeue_untried
 from p2pledger.market.features.settlement.queue.turns import is_contended, set_turn, wake_if_covered
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction, with_due
-from p2pledger.market.features.settlement.settling import settle_instruction, short_leg_of
+from p2pledger.market.features.settlement.settling import attempt_gross, fail_after_part
 from p2pledger.market.holdings.due import DueKind, unschedule
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
-from p2pledger.primitives.reasons import Reason
 
 _STEPS_LENT: Final = 2
 """The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
@@ -102,10 +102,9 @@ def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: 
     def attempt() -> int:
         market = market_of(books, row.calendar)
         if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
-            if may_settle_gross(books, market, {x for leg in principal_legs(legs) for x in (leg.giver, leg.taker)}):
-                _settle_outside_cycle(books, carried, reference, row)
-                _wake_receivers(books, due_ms)
-            return row.leg_count
+            cost = _settle_between_cycles(books, carried, reference, row, market)
+            _wake_receivers(books, due_ms)
+            return cost
         unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
         books.put(InstructionRow, reference, replace(row, due_ms=due_ms))
         return _attempt(settle, books, place, reference, due_ms)
@@ -123,25 +122,29 @@ def _unless_overtaking(
     *,
     is_retry: bool = False,
 ) -> int:
-    """Make an attempt, and return its cost. If it may have overtaken stopped trades, undo it and queue them all."""
+    """Make an attempt, and return its cost. If it may have overtaken stopped or paused trades, undo it and wait."""
     if not books.scan_stored(Table.FAILS, StoppedTotal.prefix(), None, 1):
         _set_recheck(books, identifier, 0)
         return attempt()
     carried = as_of_cut_off(books, place, row.calendar, due_ms)
     before_ms, mark = recheck_before_ms(books, carried, identifier), books.savepoint()
+    queued = queued_trade(books, identifier) or QueuedTrade()
     _set_recheck(books, identifier, 0)
     cost = attempt()
-    holdings = overtaken_holdings(books, carried, before_ms)
-    if not holdings or open_day(require_calendar(books, row.calendar), carried.as_of_ms) is None:
+    stopped = overtaken_holdings(books, carried, before_ms)
+    paused = overtaken_pauses(books, carried, identifier, row, queued)
+    if not (stopped or paused) or open_day(require_calendar(books, row.calendar), carried.as_of_ms) is None:
         return cost
     books.roll_back_to(mark)
-    now = replace(place, time_ms=carried.as_of_ms)
-    if is_retry:
-        wait_on(books, now, identifier, row, dict.fromkeys(holdings, 0))
-    else:
+    now, holdings = replace(place, time_ms=carried.as_of_ms), [*stopped, *paused]
+    if not is_retry:
         _wait_in_place_of_task(books, place, identifier, row, holdings, now.time_ms)
+    if paused:
+        clear_entries(books, identifier, max(paused.values()))
+    if paused or is_retry:
+        wait_on(books, now, identifier, row, dict.fromkeys(holdings, 0))
     _set_recheck(books, identifier, before_ms)
-    return cost + requeue_untried(books, now, holdings, before_ms)
+    return cost + requeue_untried(books, now, stopped, before_ms)
 
 
 def _set_recheck(books: Books, identifier: bytes, time_ms: int) -> None:
@@ -163,15 +166,20 @@ def _wake_receivers(books: Books, due_ms: int) -> None:
             wake_if_covered(books, entry.asset + entry.target, due_ms)
 
 
-def _settle_outside_cycle(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """Try a netted trade gross. A shortfall changes no penalty, since its sides need to fund only their nets."""
-    mark = books.savepoint()
-    try:
-        settle_instruction(books, place, identifier, row, 0)
-    except Refused as refusal:
-        books.roll_back_to(mark)
-        attempted = replace(place, time_ms=place.as_of_ms)
-        if (short_leg := short_leg_of(refusal)) is not None:
-            enqueue_fail(books, attempted, identifier, row, short_leg)
-        elif refusal.reason is not Reason.TOO_EARLY:
-            note_fail(books, attempted, identifier, row, None)
+def _settle_between_cycles(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
+) -> int:
+    """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
+    accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}
+    if not place.has(Gate.RECORDED_OBSTACLES):
+        if may_settle_gross(books, market, accounts) and (refusal := attempt_gross(books, place, identifier, row)):
+            list_between_cycles(books, place, identifier, row, refusal)
+        return row.leg_count
+    is_open = open_day(require_calendar(books, row.calendar), place.as_of_ms) is not None
+    is_left_to_cycle = not is_open or row.due_ms <= place.time_ms or row.expires_ms < place.as_of_ms
+    if is_left_to_cycle or has_defaulter(books, market, accounts):
+        return row.leg_count
+    if (refusal := attempt_gross(books, place, identifier, row)) is None:
+        return row.leg_count
+    removal = removal_of(books, identifier)
+    return row.leg_count + fail_after_part(books, place, identifier, row, refusal, removal=removal)

@@ -20,8 +20,8 @@ from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.features.settlement.charges import in_settlement_order, principal_legs
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
-from p2pledger.market.features.settlement.fails.parts import has_parts_left
 from p2pledger.market.features.settlement.former_legs import outturn_assets
+from p2pledger.market.features.settlement.legacy.waiting import has_parts_left
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, deliveries_of, wait_for_rule, wait_on
 from p2pledger.market.features.settlement.queue.rows import (
     DeferredAttempt,
@@ -29,6 +29,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     QueuedTrade,
     WaitByRank,
     free_units,
+    is_paused,
     queued_trade,
 )
 from p2pledger.market.features.settlement.queue.serving import gives_way
@@ -37,6 +38,7 @@ from p2pledger.market.features.settlement.settling import as_locked, judge_instr
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
@@ -54,7 +56,9 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
         return 0
     if any(key[0] == DeferredAttempt.kind for key in queued.entries):
         return 0  # It has given way in a flood.
-    if not has_parts_left(books, identifier):
+    if is_paused(queued, place.time_ms):
+        return 0  # The attempt after its pause searches.
+    if not place.has(Gate.RECORDED_OBSTACLES) and not has_parts_left(books, identifier):
         return 0  # Further wake-ups would settle further parts.
     row = require_instruction(books, identifier)
     place = as_of_cut_off(books, place, row.calendar, due_ms)

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.markets import market_of
-from p2pledger.market.features.settlement.fails.parts import has_parts_left
+from p2pledger.market.features.settlement.legacy.waiting import has_parts_left
+from p2pledger.market.features.settlement.obstacles import Obstacle, obstacle_of
 from p2pledger.market.features.settlement.queue.listing import deliveries_of
 from p2pledger.market.features.settlement.queue.rows import (
     ENTRY_ROWS,
@@ -20,6 +21,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     WaitBySize,
     WaitForRule,
     free_units,
+    queued_trade,
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.holdings.due import DueKind, is_scheduled
@@ -37,6 +39,8 @@ def check_queue(state: Readable) -> Iterator[str]:
             yield f"queued trade {key[1:33].hex()} {problem}"
     if not owned.issuperset(key for kind in ENTRY_ROWS for key, _ in books.rows(kind)):
         yield "an entry of the queue belongs to no trade"
+    if any(queued_trade(books, key[1:33]) is None for key, _ in books.rows(Obstacle)):
+        yield "an obstacle belongs to no queued trade"
     stopped = Counter[bytes]()
     for key, delivery in books.rows(StoppedDelivery):
         stopped[key[1:49]] += delivery.units
@@ -64,8 +68,10 @@ def _problem_of(books: Books, identifier: bytes, queued: QueuedTrade, covered: s
         return "has ended"
     if queued.retry_ms:
         return "" if is_scheduled(books, queued.retry_ms, DueKind.RETRY_QUEUED, identifier) else "lacks its retry"
-    if row.holds or market_of(books, row.calendar) or not has_parts_left(books, identifier):
-        return ""  # A release, a cycle or its review tries it.
+    if row.holds or market_of(books, row.calendar):
+        return ""  # A release or a cycle tries it.
+    if obstacle_of(books, identifier) is None and not has_parts_left(books, identifier):
+        return ""  # It failed before rules version 9, and its review tries it.
     if any(key in covered or key[0] == WaitForRule.kind for key in queued.entries):
         return ""
     owed = deliveries_of(legs_of(books, identifier))

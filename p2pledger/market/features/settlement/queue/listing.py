@@ -1,8 +1,9 @@
 """How a trade joins and leaves the queue, and what it waits on.
 
-    obstacle                              waits on
+    obstacle (``obstacles.py``)           waits on
     too few free units                    that holding; with consent to parts, each short holding
     units that are frozen or reserved     that holding, and the rules
+    no room under a cap                   the payer's money, and room (``netting/caps.py``)
     any other rule                        the rules (``waking.py``, ``stopped.py``)
     a hold                                nothing: the release requeues it
     the market is closed                  its turn, like a requeued trade
@@ -25,11 +26,14 @@ from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.conditions.permissions import permissions_of
 from p2pledger.market.features.settlement.charges import legs_to_fund
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import has_parts_left, may_allow_parts, smallest_part
+from p2pledger.market.features.settlement.fails.parts import may_allow_parts, smallest_part
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
+from p2pledger.market.features.settlement.obstacles import Obstacle, ObstacleKind, put_obstacle
 from p2pledger.market.features.settlement.queue.rows import (
+    PAUSED,
     ExpectedReceipt,
     HoldingQueue,
     QueuedTrade,
@@ -37,9 +41,11 @@ from p2pledger.market.features.settlement.queue.rows import (
     StoppedTotal,
     WaitByRank,
     WaitBySize,
+    WaitForRoom,
     WaitForRule,
     entry_key,
     free_units,
+    is_paused,
     queue_of,
     queued_trade,
     seniority,
@@ -54,7 +60,7 @@ from p2pledger.market.features.settlement.queue.turns import (
     without_turn,
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
-from p2pledger.market.holdings.due import DueKind, unschedule
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.pacing import free_slot_ms
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -62,6 +68,8 @@ from p2pledger.primitives.frozen_records import replace
 
 MAX_HOLDINGS: Final = 16
 """The most holdings under which one step lists a trade, and the most legs of a trade that resolves a gridlock."""
+PERMISSION_CHANGES: Final = b"\1".ljust(32, b"\0")
+"""The reference of a task ``REQUEUE_BLOCKED`` that only requests a pass."""
 _MATURED: Final = int(AssetFlag.MATURED)
 
 
@@ -73,8 +81,17 @@ def deliveries_of(legs: Iterable[LegRow]) -> Counter[bytes]:
     return amounts
 
 
-def retries_intraday(books: Books, calendar: CalendarRow) -> bool:
-    return calendar.real_time or fail_rules_of(books, calendar.name) is not None
+def free_units_needed(books: Books, identifier: bytes, row: InstructionRow) -> Counter[bytes]:
+    """Return the units that a trade takes from each holding's free balance. Committed units go first."""
+    committed = Counter(
+        {asset + giver: units for (giver, asset), units in committed_to(books, identifier, row).items()}
+    )
+    return deliveries_of(legs_of(books, identifier)) - committed
+
+
+def retries_intraday(books: Books, place: BlockContext, calendar: CalendarRow) -> bool:
+    """Return whether a market serves its queue until the cut-off. From rules version 9 on, all do."""
+    return place.has(Gate.RECORDED_OBSTACLES) or calendar.real_time or fail_rules_of(books, calendar.name) is not None
 
 
 def next_review_ms(books: Books, calendar: CalendarRow, row: InstructionRow, time_ms: int, *, is_daily: bool) -> int:
@@ -89,12 +106,14 @@ def next_review_ms(books: Books, calendar: CalendarRow, row: InstructionRow, tim
     return calendar.opening_ms(day)
 
 
-def missed_start_ms(books: Books, row: InstructionRow, queued: QueuedTrade, time_ms: int) -> int | None:
+def missed_start_ms(books: Books, place: BlockContext, row: InstructionRow, queued: QueuedTrade) -> int | None:
     """Return when today's queue starts, if a calendar change has left a gross fail without an attempt in its hours."""
     calendar = require_calendar(books, row.calendar)
-    if row.due_kind != DueKind.RECYCLE or is_netted(books, row.calendar) or not retries_intraday(books, calendar):
+    if row.due_kind != DueKind.RECYCLE or is_netted(books, row.calendar):
         return None
-    day = calendar.open_day_from(row.effective_day, time_ms)
+    if not retries_intraday(books, place, calendar):
+        return None
+    day = calendar.open_day_from(row.effective_day, place.time_ms)
     opening_ms, cut_off_ms = calendar.opening_ms(day), calendar.cut_off_ms(day)
     if row.due_ms <= cut_off_ms or opening_ms <= queued.from_ms <= cut_off_ms:
         return None
@@ -107,35 +126,32 @@ def paced_review_ms(books: Books, calendar: CalendarRow, review_ms: int) -> int:
     return before_cut_off_ms(calendar, review_ms, free_slot_ms(books, review_ms, DueKind.RECYCLE))
 
 
-def enqueue_fail(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
-) -> int:
-    """List a trade under what its attempt lacked, and return the time of its review.
-
-    ``short_leg`` is the leg whose deliverer has too few units that it may use, if that was the obstacle.
-    """
+def enqueue_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle) -> int:
+    """List a trade under its obstacle, and return the time of its review."""
     calendar = require_calendar(books, row.calendar)
-    is_daily = short_leg is not None or bool(row.holds)
-    review_ms = next_review_ms(books, calendar, row, place.time_ms, is_daily=is_daily)
+    review_ms = next_review_ms(books, calendar, row, place.time_ms, is_daily=obstacle.cause is not ObstacleKind.RULE)
     if row.is_agreed:
         day = open_day(calendar, place.time_ms)
-        is_served = day is not None and day >= row.effective_day and retries_intraday(books, calendar)
+        is_served = day is not None and day >= row.effective_day
         clear_entries(books, identifier, place.time_ms if is_served else after_cycle_ms(books, calendar, review_ms))
-        if not row.holds:
-            _wait_for_cure(books, place, identifier, row, short_leg, is_served=is_served)
+        if obstacle.cause is not ObstacleKind.HOLD:
+            _wait_for_cure(books, place, identifier, row, obstacle, is_served=is_served)
     return paced_review_ms(books, calendar, review_ms)
 
 
 def _wait_for_cure(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None, *, is_served: bool
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle, *, is_served: bool
 ) -> None:
     legs = legs_of(books, identifier)
-    if short_leg is None:
-        depends_on_rule = not is_netted(books, row.calendar)
-    else:
-        depends_on_rule = _wait_for_units(books, place, identifier, row, legs, legs[short_leg])
+    depends_on_rule = True
+    if obstacle.waits_for_units:
+        depends_on_rule = _wait_for_units(books, place, identifier, row, legs, legs[obstacle.leg])
+    if obstacle.cause is ObstacleKind.CAP:
+        key = WaitForRoom.key(legs[obstacle.leg].giver, seniority(identifier, row))
+        add_entries(books, identifier, {key: WaitForRoom(identifier)})
     if depends_on_rule and is_served:
         wait_for_rule(books, place, identifier, row)
+        _wait_for_permission(books, place, require_calendar(books, row.calendar))
     elif depends_on_rule:
         clear_entries(books, identifier)
         wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
@@ -157,18 +173,33 @@ def _wait_for_units(
         needed = ceil(share * owed[holding]) - committed.get(holding, 0) if share else whole
         if needed <= free:
             usable = usable_units(books, place, holding[16:], holding[:16])
-            is_encumbered |= usable < free or (whole <= free and not is_netted(books, row.calendar))
+            is_encumbered |= usable < free or whole <= free
             if needed <= usable:  # Doubling bounds the retries of a part that fails for another reason.
                 needed = min(whole, 2 * usable + 1)
             needed = free + max(1, needed - usable)
         balances[holding] = needed
     wait_on(books, place, identifier, row, balances)
+    expect_receipts(books, identifier, row, legs, lacking)
+    awaits_redemption = bool(require_asset(books, short.asset).flags & _MATURED)
+    return is_encumbered or awaits_redemption
+
+
+def expect_receipts(
+    books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], lacking: Sequence[bytes]
+) -> None:
+    """List a real-time trade under the holdings that it could fund in a group (``gridlock.py``)."""
     if len(legs) <= MAX_HOLDINGS and require_calendar(books, row.calendar).real_time:
         assets, order = {holding[:16] for holding in lacking}, seniority(identifier, row)
         keys = [entry_key(ExpectedReceipt, leg.asset + leg.taker, order) for leg in legs if assets != {leg.asset}]
         add_entries(books, identifier, dict.fromkeys(keys, ExpectedReceipt(identifier)))
-    awaits_redemption = bool(require_asset(books, short.asset).flags & _MATURED)
-    return (is_encumbered or awaits_redemption) and has_parts_left(books, identifier)
+
+
+def _wait_for_permission(books: Books, place: BlockContext, calendar: CalendarRow) -> None:
+    """Schedule a pass for the next time today at which a permission starts or ends. No block shows that change."""
+    times = (time_ms for _, row in permissions_of(books) for time_ms in (row.from_ms, row.until_ms + 1))
+    next_ms = min((time_ms for time_ms in times if time_ms > place.time_ms), default=U64_MAX)
+    if next_ms <= calendar.cut_off_ms(calendar.day_of(place.time_ms)):
+        schedule(books, next_ms, DueKind.REQUEUE_BLOCKED, PERMISSION_CHANGES)
 
 
 def wait_for_rule(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
@@ -176,11 +207,17 @@ def wait_for_rule(books: Books, place: BlockContext, identifier: bytes, row: Ins
     key = WaitForRule.key(seniority(identifier, row))
     if books.row(WaitForRule, key) is not None:
         return
-    entries: dict[bytes, PartRow] = {key: WaitForRule(identifier)}
-    owed = {} if row.is_locked else deliveries_of(legs_of(books, identifier))
-    for holding, units in islice(owed.items(), MAX_HOLDINGS):
+    add_entries(books, identifier, {key: WaitForRule(identifier)})
+    if not row.is_locked:
+        list_stopped_deliveries(books, identifier, place.time_ms.to_bytes(8))
+
+
+def list_stopped_deliveries(books: Books, identifier: bytes, attempt_time: bytes) -> None:
+    """Keep a trade's rank in its holdings while it is not served."""
+    entries: dict[bytes, PartRow] = {}
+    for holding, units in islice(deliveries_of(legs_of(books, identifier)).items(), MAX_HOLDINGS):
         delivery = StoppedDelivery(identifier, min(units, U64_MAX))
-        entries[entry_key(StoppedDelivery, holding, place.time_ms.to_bytes(8) + identifier)] = delivery
+        entries[entry_key(StoppedDelivery, holding, attempt_time + identifier)] = delivery
         _add_stopped_units(books, holding, delivery.units)
     add_entries(books, identifier, entries)
 
@@ -266,11 +303,14 @@ def _delete_if_empty(books: Books, holding: bytes) -> None:
 
 def enqueue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have an agreed trade tried in its turn, whatever it has waited on. No first attempt is brought forward."""
-    if row.due_kind == DueKind.SETTLE or queued_trade(books, identifier) is None:
+    queued = queued_trade(books, identifier)
+    if row.due_kind == DueKind.SETTLE or queued is None:
         clear_entries(books, identifier, after_cycle_ms(books, require_calendar(books, row.calendar), row.due_ms))
     else:
         clear_entries(books, identifier)
     wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs_of(books, identifier)), 0))
+    if queued is not None and is_paused(queued, place.time_ms):
+        list_stopped_deliveries(books, identifier, PAUSED)
 
 
 def requeue(books: Books, place: BlockContext, identifier: bytes) -> None:
@@ -279,8 +319,27 @@ def requeue(books: Books, place: BlockContext, identifier: bytes) -> None:
         enqueue(books, place, identifier, require_instruction(books, identifier))
 
 
+def requeue_rest(books: Books, place: BlockContext, identifier: bytes, delivery: LegRow) -> None:
+    """Requeue a trade after a participant has settled a part of it.
+
+    Without real time or rules for fails, programs choose several parts in turn. So a rest whose deliverer is short
+    waits for a credit there: an attempt would settle the greatest part.
+    """
+    if not place.has(Gate.SETTLEMENT_QUEUE) or queued_trade(books, identifier) is None:
+        return
+    row, holding = require_instruction(books, identifier), delivery.asset + delivery.giver
+    is_plain = not require_calendar(books, row.calendar).real_time and fail_rules_of(books, row.calendar) is None
+    free = free_units(books, holding)
+    if place.has(Gate.RECORDED_OBSTACLES) and is_plain and free < free_units_needed(books, identifier, row)[holding]:
+        clear_entries(books, identifier)
+        wait_on(books, place, identifier, row, {holding: free + 1})
+    else:
+        enqueue(books, place, identifier, row)
+
+
 def leave_queue(books: Books, place: BlockContext, identifier: bytes) -> None:
     """Forget a trade that is locked, settled or cancelled."""
     if place.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
         clear_entries(books, identifier)
         books.put(QueuedTrade, QueuedTrade.key(identifier), None)
+        put_obstacle(books, identifier, None, None)

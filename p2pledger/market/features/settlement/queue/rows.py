@@ -15,6 +15,8 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 
 NEVER_MS: Final = U64_MAX
+PAUSED: Final = bytes(8)
+"""Stands for the time of the last attempt in the ``StoppedDelivery`` of a paused trade (``pauses.py``)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,16 @@ class WaitForRule(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class WaitForRoom(PartRow):
+    """A trade that waits for room under a net debit cap, keyed by the payer and its seniority."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 25
+
+    instruction: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class StoppedDelivery(PartRow):
     """An index of ``WaitForRule``, keyed by delivering holding, time of the last attempt (8 bytes) and instruction."""
 
@@ -149,7 +161,15 @@ class QueueTurn(PartRow):
     holding: bytes
 
 
-ENTRY_ROWS: Final = (WaitByRank, WaitBySize, ExpectedReceipt, WaitForRule, StoppedDelivery, DeferredAttempt)
+ENTRY_ROWS: Final = (
+    WaitByRank,
+    WaitBySize,
+    ExpectedReceipt,
+    WaitForRule,
+    WaitForRoom,
+    StoppedDelivery,
+    DeferredAttempt,
+)
 QUEUE_ROWS: Final = (QueuedTrade, *ENTRY_ROWS, StoppedTotal, HoldingQueue, QueueTurn)
 
 
@@ -178,6 +198,11 @@ def free_units(books: Books, holding: bytes) -> int:
 def stopped_units(books: Books, holding: bytes) -> int:
     total = books.row(StoppedTotal, StoppedTotal.key(holding))
     return 0 if total is None else int.from_bytes(total.units)
+
+
+def is_paused(queued: QueuedTrade, time_ms: int) -> bool:
+    deliveries = (key for key in queued.entries if key[0] == StoppedDelivery.kind)
+    return time_ms < queued.from_ms and any(key[49:57] == PAUSED for key in deliveries)
 
 
 def has_covered_entry(books: Books, queued: QueuedTrade) -> bool:

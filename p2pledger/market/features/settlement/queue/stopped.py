@@ -17,7 +17,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, enqueue
-from p2pledger.market.features.settlement.queue.rows import StoppedDelivery, queued_trade, stopped_units
+from p2pledger.market.features.settlement.queue.rows import (
+    PAUSED,
+    StoppedDelivery,
+    entry_key,
+    queued_trade,
+    stopped_units,
+)
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind
@@ -42,14 +48,18 @@ def recheck_before_ms(books: Books, place: BlockContext, identifier: bytes) -> i
 
 def overtaken_holdings(books: Books, place: BlockContext, before_ms: int) -> list[bytes]:
     """Return the holdings that this task has left short for stopped trades, of which one is due for a new attempt."""
+    untried = (holding for holding in debited_holdings(books) if _untried(books, holding, before_ms, 1))
+    return [holding for holding in untried if is_short_for_stopped(books, place, holding)][:MAX_HOLDINGS]
+
+
+def debited_holdings(books: Books) -> list[bytes]:
+    """Return the holdings whose free units this task has taken."""
     movements = (each for each in books.report_entries if isinstance(each, Movement))
-    debited = dict.fromkeys(x.asset + x.source for x in movements if x.source and x.source_spot == FREE_SPOT)
-    return [
-        holding
-        for holding in debited
-        if _untried(books, holding, before_ms, 1)
-        and usable_units(books, place, holding[16:], holding[:16]) < stopped_units(books, holding)
-    ][:MAX_HOLDINGS]
+    return list(dict.fromkeys(x.asset + x.source for x in movements if x.source and x.source_spot == FREE_SPOT))
+
+
+def is_short_for_stopped(books: Books, place: BlockContext, holding: bytes) -> bool:
+    return usable_units(books, place, holding[16:], holding[:16]) < stopped_units(books, holding)
 
 
 def requeue_untried(books: Books, place: BlockContext, holdings: Sequence[bytes], before_ms: int) -> int:
@@ -66,5 +76,6 @@ def requeue_untried(books: Books, place: BlockContext, holdings: Sequence[bytes]
 
 
 def _untried(books: Books, holding: bytes, before_ms: int, limit: int) -> list[bytes]:
-    rows = islice(books.rows(StoppedDelivery, StoppedDelivery.prefix(holding)), limit)
+    after_paused = entry_key(StoppedDelivery, holding, PAUSED + b"\xff" * 32)
+    rows = islice(books.rows(StoppedDelivery, StoppedDelivery.prefix(holding), after_paused), limit)
     return [row.instruction for _, row in takewhile(lambda each: int.from_bytes(each[0][49:57]) < before_ms, rows)]

@@ -36,7 +36,7 @@ def cover_deadline_ms(read: Reading, identifier: bytes, row: InstructionRow) -> 
     if queued is None:
         return row.due_ms
     calendar = require_calendar(read.books, row.calendar)
-    if not retries_intraday(read.books, calendar):
+    if not retries_intraday(read.books, read.place, calendar):
         return row.due_ms
     day = calendar.open_day_from(row.effective_day, max(read.place.time_ms, queued.from_ms))
     return min(row.due_ms, calendar.cut_off_ms(day))

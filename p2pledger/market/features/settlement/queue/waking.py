@@ -15,8 +15,19 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fails.blame import CutOffBalance, copy_balance, reclaimed_holdings
-from p2pledger.market.features.settlement.queue.listing import clear_entries, enqueue, missed_start_ms
-from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule, has_covered_entry
+from p2pledger.market.features.settlement.queue.listing import (
+    PERMISSION_CHANGES,
+    clear_entries,
+    enqueue,
+    missed_start_ms,
+)
+from p2pledger.market.features.settlement.queue.rows import (
+    HoldingQueue,
+    QueuedTrade,
+    WaitForRoom,
+    WaitForRule,
+    has_covered_entry,
+)
 from p2pledger.market.features.settlement.queue.turns import is_contended, wake_if_covered
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind
@@ -30,6 +41,8 @@ _RULE_TABLES: Final = (
     *(Table.ISSUER_SERVICES, Table.OBLIGATIONS),
 )
 """The tables that decide whether a funded trade may settle. A failed attempt changes none, so passes come to an end."""
+_ROOM_TABLES: Final = (*_RULE_TABLES, Table.NETTING, Table.ENCUMBRANCES, Table.CONTRACTS)
+"""The tables that decide the room under a cap: also members and nets, cover, and prices."""
 
 
 def wake_queues(parent: core.Version, version: core.Version, place: BlockContext) -> core.Version:
@@ -40,7 +53,8 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
     books = Books(version)
     holdings = [each for each in _touched(parent, version, HoldingQueue) if is_contended(books, each, place.time_ms)]
     followed = {*_touched(parent, version, CutOffBalance), *reclaimed_holdings(parent, version)}
-    if not holdings and not followed and changed.isdisjoint((Table.CALENDARS, *_RULE_TABLES)):
+    may_have_room = not changed.isdisjoint(_ROOM_TABLES) and any(books.rows(WaitForRoom))
+    if not (holdings or followed or may_have_room) and changed.isdisjoint((Table.CALENDARS, *_RULE_TABLES)):
         return version
     with version.branch() as branch:
         books = Books(branch)
@@ -51,6 +65,8 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
             requeue_all(books, place)
         if not changed.isdisjoint(_RULE_TABLES) and any(books.rows(WaitForRule)):
             request_pass(books, place, DueKind.REQUEUE_BLOCKED)
+        if may_have_room:
+            request_pass(books, place, DueKind.REQUEUE_CAPPED)
         books.post(branch)
         for holding in holdings:
             books = Books(branch)
@@ -110,7 +126,7 @@ def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
 
     def visit(key: bytes, queued: QueuedTrade) -> int:
         row = require_instruction(books, key[1:33])
-        if start_ms := missed_start_ms(books, row, queued, place.time_ms):
+        if start_ms := missed_start_ms(books, place, row, queued):
             clear_entries(books, key[1:33], start_ms)
         if start_ms or require_calendar(books, row.calendar).real_time or has_covered_entry(books, queued):
             enqueue(books, place, key[1:33], row)
@@ -121,6 +137,9 @@ def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def requeue_blocked_page(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: requeues a page of the trades that a rule stops, oldest first. The cost is their legs."""
+    if reference == PERMISSION_CHANGES:
+        request_pass(books, place, DueKind.REQUEUE_BLOCKED)
+        return 1
 
     def visit(_: bytes, entry: WaitForRule) -> int:
         row = require_instruction(books, entry.instruction)

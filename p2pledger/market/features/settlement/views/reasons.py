@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.matching.firms import legs_by_firm
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, sorted_numbers
+from p2pledger.market.features.settlement.obstacles import obstacle_of
 from p2pledger.market.features.settlement.queue.views import priority_text
 from p2pledger.market.features.settlement.rows import (
     BOOKED_BY_FIRMS,
@@ -183,7 +184,8 @@ class Standing:
         if self._row.reason is IsoReason.NMAT:
             listed = participants_of(self._read.books, self._principal)
             return tuple(account for account, said in listed if not said.affirmed)
-        return self._reason.because_of
+        obstacle = obstacle_of(self._read.books, self._principal)
+        return (obstacle.owner,) if obstacle is not None and obstacle.owner else self._reason.because_of
 
     def sides(self) -> tuple[SideLine, ...]:
         """Return the reason code as each participant sees it."""

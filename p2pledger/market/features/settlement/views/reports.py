@@ -27,6 +27,7 @@ from p2pledger.market.features.settlement.indexes import (
 )
 from p2pledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.market.features.settlement.matching.trade_keys import subject_of
+from p2pledger.market.features.settlement.obstacles import OVER_CAP, obstacle_of
 from p2pledger.market.features.settlement.queue.views import cover_deadline_ms, priority_text, serving_order
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -228,8 +229,15 @@ def _cover_tasks(
             continue
         lacks = shortfall_text(read, giver, asset, needed - available)
         last = f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
-        sentence = "; ".join(filter(None, (f"{lacks} for {about}", priority_text(read, identifier), last)))
+        cure = _other_cure(read, identifier, giver)
+        sentence = "; ".join(filter(None, (f"{lacks} for {about}", cure, priority_text(read, identifier), last)))
         yield TaskLine("cover", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
+
+
+def _other_cure(read: Reading, identifier: bytes, account: bytes) -> str:
+    obstacle = obstacle_of(read.books, identifier)
+    is_over_cap = obstacle is not None and obstacle.owner == account and obstacle.rule.endswith(OVER_CAP)
+    return "more room under its cap would settle it too" if is_over_cap else ""
 
 
 def _claim_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator[TaskLine]:

@@ -6,9 +6,9 @@ from itertools import islice
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.markets import market_of, may_settle_gross
-from p2pledger.market.features.settlement.fails.penalties import note_fail
-from p2pledger.market.features.settlement.fails.waiting import (
+from p2pledger.market.conditions.markets import market_of
+from p2pledger.market.features.settlement.legacy.queueing import may_settle_gross, note_penalties
+from p2pledger.market.features.settlement.legacy.waiting import (
     MAX_SAMPLED,
     Waiting,
     holding_id,
@@ -16,8 +16,9 @@ from p2pledger.market.features.settlement.fails.waiting import (
     queue_heads,
     wait_for_units,
 )
+from p2pledger.market.features.settlement.obstacles import short_leg_of
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, put_instruction, with_due
-from p2pledger.market.features.settlement.settling import settle_instruction, short_leg_of
+from p2pledger.market.features.settlement.settling import settle_instruction
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.primitives.frozen_records import replace
@@ -80,7 +81,7 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
             if (short_leg := short_leg_of(refusal)) is not None:
                 wait_for_units(books, attempted, identifier, row, short_leg)
             elif refusal.reason is not Reason.TOO_EARLY:  # Units are no longer the obstacle, and nothing will retry.
-                note_fail(books, attempted, identifier, row, None)
+                note_penalties(books, attempted, identifier, row, None)
     for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
         schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
     return len(legs)

@@ -20,7 +20,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.fails.waiting import (
+from p2pledger.market.features.settlement.legacy.waiting import (
     Blocked,
     Waiting,
     check_heads,

@@ -28,7 +28,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import has_parts_left, require_consent, trade_of
+from p2pledger.market.features.settlement.fails.parts import Pieces, require_consent, trade_of
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
 from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
 from p2pledger.market.features.settlement.queue.rows import queued_trade
@@ -43,6 +43,8 @@ from p2pledger.primitives.names import object_id
 
 MAX_SAMPLED: Final = 16
 _LAST_CHECK_MS: Final = 60_000
+_MAX_PARTS: Final = 16
+"""Before rules version 9, an instruction with so many parts waits for its full amount."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +73,10 @@ class Blocked(PartRow):
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 226
+
+
+def has_parts_left(books: Books, identifier: bytes) -> bool:
+    return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
 
 
 def holding_id(asset: bytes, account: bytes) -> bytes:

@@ -1,0 +1,63 @@
+"""Trades that fail in a market that nets cash alone: whose obstacle it is, and the wait for room (rules version 9).
+
+A payer's *room* is the lesser of its cap and its cover's value, less its net debit in the open cycle.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
+from p2pledger.market.features.netting.admission import deliver_on_credit, has_room, may_use_credit
+from p2pledger.market.features.netting.cycles import Cycle
+from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.settlement.obstacles import OVER_CAP, CapRefused, short_leg_of
+from p2pledger.market.features.settlement.queue.listing import enqueue
+from p2pledger.market.features.settlement.queue.rows import WaitForRoom
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.settling import attempt_gross
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.pacing import PAGE_ROWS, advance_pass
+from p2pledger.primitives.chain.work import LEG_WORK
+from p2pledger.primitives.names import AssetKind
+
+
+def attempt_with_credit(
+    market: MarketRow, books: Books, place: BlockContext, identifier: bytes, row: InstructionRow
+) -> Refused | None:
+    """Try to settle a trade gross, or else against the caps. On failure, write nothing and return its real obstacle.
+
+    A payer with room needs no free money. If its trade fails, the delivery is at fault.
+    """
+    refusal = attempt_gross(books, place, identifier, row)
+    if refusal is None or (number := short_leg_of(refusal)) is None:
+        return refusal
+    trade = Trade(identifier, row, legs_of(books, identifier))
+    if trade.legs[number].asset != market.money:
+        return refusal
+    if may_use_credit(cycle := Cycle(books, place, market), trade):
+        return deliver_on_credit(cycle, trade)
+    is_member = member_of(books, market, trade.legs[number].giver) is not None
+    return CapRefused(Refused(refusal.reason, OVER_CAP if is_member else ""), number, AssetKind.MONEY)
+
+
+def requeue_capped_page(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: requeues those of a page of trades that now have room. The cost is their legs."""
+
+    def visit(_: bytes, entry: WaitForRoom) -> int:
+        row = require_instruction(books, entry.instruction)
+        trade, market = Trade(entry.instruction, row, legs_of(books, entry.instruction)), market_of(books, row.calendar)
+        if market is not None and has_room(Cycle(books, place, market), trade):
+            enqueue(books, place, entry.instruction, row)
+        return row.leg_count
+
+    return advance_pass(books, place, DueKind.REQUEUE_CAPPED, WaitForRoom, visit)
+
+
+def requeue_purchases(books: Books, place: BlockContext, account: bytes) -> None:
+    """Requeue a member's oldest trades that wait for room. Unlike the pass, this counts in the day's last block."""
+    for _, entry in list(islice(books.rows(WaitForRoom, WaitForRoom.prefix(account)), PAGE_ROWS)):
+        place.effort.add(LEG_WORK)
+        enqueue(books, place, entry.instruction, require_instruction(books, entry.instruction))
