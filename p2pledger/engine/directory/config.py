@@ -191,7 +191,9 @@ class ServerConfig:
     max_sessions_per_address: int = 256
     """The maximum number of inbound sessions from one address: 1 to 1,024. The node's own machine is exempt."""
     state_cache_mib: int = 0
-    """The memory for the state, and as much in the index; 0 is an eighth of the machine's or container's memory."""
+    """The memory for the state, and as much in an index while it executes blocks; 0 is an eighth of the machine's or
+    container's memory.
+    """
     vote_routing: str = "auto"
     """Where Simplex votes go: all-to-all, collected by a leader, or auto, which chooses by distance and spare cores."""
 

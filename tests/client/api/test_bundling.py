@@ -6,7 +6,7 @@ import trio
 import p2pledger
 from p2pledger import Keypair, Reason
 from tests.client.api.market_calls import BOND, CASH, bonds, local_cluster
-from tests.client.api.test_side_tables import SHARED, both_sides, market, signed_of
+from tests.client.api.side_tables import SHARED, both_sides, market, signed_of
 
 
 async def trade_concurrently(ledger, quantities):

@@ -21,7 +21,7 @@ from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import Issue
 from tests.client.api.market_calls import BOND, bonds, local_cluster
-from tests.client.api.test_side_tables import SHARED, TODAY, both_sides, market, settles
+from tests.client.api.side_tables import SHARED, TODAY, both_sides, market, settles
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
