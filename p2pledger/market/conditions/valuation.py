@@ -12,7 +12,7 @@ from contextlib import suppress
 from fractions import Fraction
 from functools import partial
 from math import ceil
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
@@ -66,6 +66,20 @@ def with_outturns(
     return (*received, *added)
 
 
+class DatedPrice(NamedTuple):
+    """The price of a smallest unit, and the day for which it was published."""
+
+    value: Fraction
+    day: int
+
+
+def par_rate(books: Books, asset: bytes, money: bytes) -> Fraction | None:
+    """Return the rate of another bank's money in the same currency; None for any other asset."""
+    if asset[:12] != money[:12]:
+        return None
+    return Fraction(*(10 ** require_asset(books, each).decimals for each in (money, asset)))
+
+
 @dataclass(frozen=True, slots=True)
 class Valuation:
     """Values assets in one money at the published prices of one day.
@@ -100,8 +114,15 @@ class Valuation:
         """
         if asset == self.money:
             return Fraction(1)
+        return self.dated_price(asset).value * (BILLION + NO_RATE - haircut) / BILLION
+
+    def dated_price(self, asset: bytes) -> DatedPrice:
+        """Return an asset's price without a haircut. Its day is known from rules version 7 on."""
+        day = self.day
+        if asset == self.money:
+            return DatedPrice(Fraction(1), day)
         if (redeemed_at := self._redeemed_at(asset)) is not None:
-            return redeemed_at * (BILLION + NO_RATE - haircut) / BILLION
+            return DatedPrice(redeemed_at, day)
         assert isinstance(self.told, Published), "collateral is valued at the prices of the ledger"
         if asset[:12] == self.money[:12] and any(each.asset == asset for each in self.received):
             published = Fraction(ONE)
@@ -109,20 +130,24 @@ class Valuation:
             quotes = Quotes(self.books, self.told, self.money, self.day, int(self.is_historic), self.assumed_currency)
             if not self.needs_currency and not quotes.has_pairs(asset):
                 quotes = replace(quotes, assumed_currency=currency_of(self.money))
-            published = max(Fraction(0), quotes.best(asset).value * ONE)
+            quote = quotes.best(asset)
+            published, day = max(Fraction(0), quote.value * ONE), quote.sources[0].row.day
         else:
             published = max(Fraction(0), self.told.price(asset, self.day, is_historic=self.is_historic))
         above, below = (10 ** require_asset(self.books, each).decimals for each in (self.money, asset))
-        return published * Fraction(above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
+        return DatedPrice(published * Fraction(above, ONE * below), day)
 
-    def price_or_par(self, asset: bytes) -> Fraction | None:
+    def dated_price_or_par(self, asset: bytes) -> DatedPrice | None:
         """Return the published price; else par for another bank's money in the same currency; else None."""
         try:
-            return self.price(asset)
+            return self.dated_price(asset)
         except InvalidInput:
-            if asset[:12] != self.money[:12]:
-                return None
-            return Fraction(*(10 ** require_asset(self.books, each).decimals for each in (self.money, asset)))
+            rate = par_rate(self.books, asset, self.money)
+            return None if rate is None else DatedPrice(rate, self.day)
+
+    def price_or_par(self, asset: bytes) -> Fraction | None:
+        price = self.dated_price_or_par(asset)
+        return None if price is None else price.value
 
     def _redeemed_at(self, asset: bytes) -> Fraction | None:
         """Return the redemption money per unit of a bond that is being redeemed in ``money``; otherwise None."""

@@ -200,6 +200,12 @@ class Gate(Enum):
         "A failed attempt records its obstacle, and every market retries until its cut-off.",
     )
     LOCKS_RESPECT_DATES = 9, "A lock takes no units that the deliverer's earlier trades need, unless it agrees."
+    MARGIN_CALLS = 9, "Each margin call has its own amount and deadline, and ends only when it is met or withdrawn."
+    CLOSE_OUT_VALUES = (
+        9,
+        "A close-out counts accrued income, penalties and interest, and collateral without a price as nothing.",
+    )
+    FAILING_MEMBER_IS_SURETY = 9, "A failing member answers for its counterparty's side above that member's cap."
 
     BUNDLES = 9, "Up to 256 independent transactions can share one signature."
 

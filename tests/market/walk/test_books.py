@@ -159,6 +159,7 @@ def _closed_out(episode, kind, cash, rate=NO_RATE):
     episode.publish(0, -1, "9" * 15)  # High enough to cover the cash at the start.
     episode.send(0, Issue(episode.asset, seller, 1_000), terms, made)
     episode.publish(episode.at(0, 15), 0, "2")
+    episode.publish(episode.at(1, 15), 1, "2")
     episode.send(episode.at(1, 17), CloseOutRepos(buyer, seller, CASH, agreed=True))
     return made
 

@@ -2,6 +2,7 @@
 
 The *balance* is the late payments and everything outstanding: principal that was paid out, accrued interest and fees,
 and an exercise amount that is fixed. Under a margin agreement with a mark, the mark replaces it.
+Late securities and collateral count with their income (``conditions/close_out_values.py``).
 
     1. Pledged units of the owed asset pay first.
     2. A defaulter's other collateral pays at its published price; change for the last unit is owed back.
@@ -27,12 +28,14 @@ from math import ceil
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.market.conditions.close_out_values import CloseOutValues, Entitlement
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.contracts.decimals import ONE, times
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.observed import NOTHING, Observed, UnnamedValue
 from p2pledger.market.contracts.running import Contract, State
+from p2pledger.market.features.contracts.income import late_income
 from p2pledger.market.features.contracts.proceeds import with_proceeds
 from p2pledger.market.features.contracts.rows import (
     ContractRow,
@@ -165,11 +168,17 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     """End a contract by the default of a side, or dissolve it if ``defaulter`` is empty, and return "".
 
     If collateral may not pass to the creditor, change nothing and return why. Raise InvalidInput ``not_observed`` if a
-    mark, an exchange rate or the price of an eligible asset is missing; the caller then undoes all changes.
+    mark or an exchange rate is missing; the caller then undoes all changes.
     """
     identifier, today = row.terms.id, calendar_of(books, contract.terms).day_of(place.time_ms)
     mark, margin = books.savepoint(), books.row(MarginRow, MarginRow.key(identifier))
-    balance, is_forfeit = _balance(books, place, row, contract, margin, defaulter, today)
+    with_income, is_accrued = row, place.has(Gate.CLOSE_OUT_VALUES)
+    if is_accrued and margin is None:
+        due_ms = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY)
+        late = row.owed_to_by()
+        late.update(late_income(books, place, row, due_ms))
+        with_income = row.owing(place, late)
+    balance, is_forfeit = _balance(books, place, with_income, contract, margin, defaulter, today)
     balance, _, _ = with_proceeds(books, place, row, balance)
     pledged = Counter({(account, asset): amount for account, asset, amount in pledges_of(books, identifier)})
     taken, debts = Counter[tuple[bytes, bytes]](), Counter[tuple[bytes, bytes]]()
@@ -188,7 +197,8 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         for asset in (*(each for each in eligible if each in left), *(each for each in left if each not in eligible)):
             if (debt := debts[defaulter, money]) <= 0:
                 break
-            if price := valuation.price(asset) if asset in eligible else valuation.price_or_par(asset):
+            is_required = asset in eligible and not is_accrued
+            if price := valuation.price(asset) if is_required else _unit_value(valuation, place, asset):
                 units = min(left[asset], ceil(debt / price))
                 left[asset] = left[asset] - units if counts_all else 0  # The rest may cover another debt.
                 taken[defaulter, asset] += units
@@ -219,6 +229,14 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     return ""
 
 
+def _unit_value(valuation: Valuation, place: BlockContext, asset: bytes, *, has_income: bool = True) -> Fraction | None:
+    """Return the value of a unit that changes hands now, or of a later delivery, which brings no income."""
+    if not has_income or not place.has(Gate.CLOSE_OUT_VALUES):
+        return valuation.price_or_par(asset)
+    values = CloseOutValues(valuation.books, valuation.money, valuation.dated_price_or_par)
+    return values.unit_value(asset, Entitlement(place.time_ms))
+
+
 def _balance(
     books: Books,
     place: BlockContext,
@@ -243,7 +261,7 @@ def _balance(
     if not defaulter:
         return {}, False
     sign = 1 if defaulter == row.terms.other else -1
-    if (net := _net(books, place, contract, balance, today)) is not None:
+    if (net := _net(books, place, row, contract, balance, today)) is not None:
         return {money: sign * max(0, sign * amount) for money, amount in net.items()}, False
     return {asset: amount for asset, amount in balance.items() if sign * amount > 0}, True
 
@@ -255,7 +273,7 @@ def _derivative_balance(
 
     def net(amounts: Mapping[bytes, int]) -> Mapping[bytes, int]:
         amounts = {asset: amount for asset, amount in sorted(amounts.items()) if amount}
-        return (_net(books, place, contract, amounts, today) if _is_exchange(amounts) else None) or amounts
+        return (_net(books, place, row, contract, amounts, today) if _is_exchange(amounts) else None) or amounts
 
     state, accrued, rest = State.decode(row.state), Counter[bytes](), row.owed_to_by()
     outstanding = _outstanding(books, place, row, contract, today, state.time // DAY)
@@ -315,13 +333,14 @@ def _remaining(
 
 
 def _net(
-    books: Books, place: BlockContext, contract: Contract, amounts: Mapping[bytes, int], today: int
+    books: Books, place: BlockContext, row: ContractRow, contract: Contract, amounts: Mapping[bytes, int], today: int
 ) -> dict[bytes, int] | None:
     """Return the net value of these amounts in the first of their monies in which all have a price; else None."""
-    monies = _monies_among(books, place, amounts)
+    monies, late = _monies_among(books, place, amounts), {each.asset for each in row.owed}
     for money in monies:
         valuation = valuation_of(books, place, contract, money, today, is_only_money=len(monies) == 1)
-        prices = {asset: price for asset in amounts if (price := valuation.price_or_par(asset)) is not None}
+        values = {asset: _unit_value(valuation, place, asset, has_income=asset in late) for asset in amounts}
+        prices = {asset: value for asset, value in values.items() if value is not None}
         if len(prices) == len(amounts):
             return {money: int(sum(amount * prices[asset] for asset, amount in amounts.items()))}
     return None

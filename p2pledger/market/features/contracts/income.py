@@ -6,12 +6,15 @@ as of its record date, after any reorganisations up to then.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from hashlib import sha256
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.market.conditions.close_out_values import Entitlement, funded_income, income_actions
 from p2pledger.market.conditions.reorganisations import outturn_since, timed_changes
+from p2pledger.market.conditions.valuation import owed_since
 from p2pledger.market.features.contracts.rows import ContractRow, Owed
 from p2pledger.market.features.settlement.market_claims import note_held_claims
 from p2pledger.primitives.chain.versions import Gate
@@ -60,3 +63,17 @@ def note_late_income(books: Books, place: BlockContext, row: ContractRow, due_ms
             leg = owed.payer, row.other(owed.payer), asset, min(units, U64_MAX)
             note_held_claims(books, place, payment, number, *leg, from_ms, until_ms)
             number += 1
+
+
+def late_income(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> Counter[bytes]:
+    """Return the income of the record dates that the open deliveries have missed, signed as in ``owed_to_by``."""
+    amounts = Counter[bytes]()
+    for owed in deliveries_of(books, place, row) if row.owed else ():
+        receiver = row.other(owed.payer)
+        for asset, units, from_ms, until_ms in _periods(books, row, owed, due_ms):
+            missed = Entitlement(from_ms, min(until_ms, place.time_ms))
+            for action in filter(missed.covers, income_actions(books, asset, missed.first_day)):
+                income = action.terms.money, int(units * funded_income(action)), action.record_ms, receiver
+                for each, amount in owed_since(books, place, *income).items():
+                    amounts[each] += amount if receiver == row.terms.by else -amount
+    return amounts

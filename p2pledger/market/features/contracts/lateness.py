@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.margin_calls import Calls
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.moments import day_of
 from p2pledger.market.contracts.terms import Terms
@@ -29,7 +30,7 @@ from p2pledger.market.features.contracts.terms import (
 )
 from p2pledger.market.holdings.backlog import backlog_of, pauses_since
 from p2pledger.market.holdings.movement import Movement
-from p2pledger.market.holdings.stop import resumed_ms, stopped_ms
+from p2pledger.market.holdings.stop import CURE_MS, resumed_ms, stopped_ms
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -127,6 +128,14 @@ def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool 
         return max(lost_ms, place.time_ms - due_ms)
     pauses = pauses_since(books, place, due_ms, RETRY_MS) if delay_ms(books, place, due_ms) else []
     return place.time_ms - pauses[0].start_ms if pauses else 0
+
+
+def lost_by_calls_ms(books: Books, place: BlockContext, calls: Calls, due_ms: int) -> int:
+    """Return the length of the interruption that postpones open margin calls, whose valuation was due at ``due_ms``."""
+    deadlines = [call.deadline_ms for call in calls if not call.is_overdue]
+    if not deadlines:
+        return 0
+    return outage_ms(books, place, due_ms, has_time=min(deadlines) >= resumed_ms(books) + CURE_MS)
 
 
 def delay_ms(books: Books, place: BlockContext, due_ms: int) -> int:

@@ -6,36 +6,50 @@ published price less the haircut.
 
     too little collateral    the ledger pledges the rest from the debtor's free money, in full or not at all
     too little free money    a margin call: the debtor gets a task, and the ledger retries hourly
-    ``gracePeriod`` ends     the debtor defaults (``close_out.py``)
+    a call's deadline        the debtor defaults (``close_out.py``)
     excess collateral        money is returned; securities stay until the other party releases them
 
-Without a fresh value nothing moves, no party defaults, and the publishers get a task. An outage
-postpones the default by its length, in whole days.
+The deadline is the cut-off at the end of ``gracePeriod``, and ``conditions/margin_calls.py`` has the life of a call.
+A security without a fresh price counts as nothing, and the publishers get a task. Without a fresh mark, or without any
+price for a loan's collateral, nothing moves and no party defaults.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.margin_calls import (
+    credit_pledge,
+    deadline_on,
+    overdue_total,
+    postpone_calls,
+    revalue_calls,
+    total_of,
+)
+from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation, is_haircut
 from p2pledger.market.contracts.moments import DAY, day_of
 from p2pledger.market.contracts.running import Contract
 from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts import legacy_margin
 from p2pledger.market.features.contracts.close_out import valuation_of, value_of, wind_up
-from p2pledger.market.features.contracts.forfeiture import close_out, exposure_of
-from p2pledger.market.features.contracts.lateness import is_at_fault, outage_ms
+from p2pledger.market.features.contracts.collateral import collateral_of, give_back, is_short_of_margin
+from p2pledger.market.features.contracts.lateness import (
+    lost_by_calls_ms,
+    patience_of,
+    with_penalties,
+)
 from p2pledger.market.features.contracts.rows import (
     ContractRow,
     MarginRow,
-    Owed,
-    Pledged,
-    pledges_of,
     require_contract,
+    wake_margin,
 )
 from p2pledger.market.features.contracts.terms import (
     LOANS,
@@ -45,10 +59,6 @@ from p2pledger.market.features.contracts.terms import (
     end_of,
     faults_of_terms,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
-from p2pledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
@@ -57,8 +67,6 @@ from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = ["RULES", "call_margin"]
 
@@ -99,99 +107,105 @@ class AgreeMarginRule:
         if len({money, *(each.asset for each in operation.eligible)}) <= len(operation.eligible):
             raise Refused(Reason.BAD_CONTRACT, "an asset is eligible twice")
         before = books.row(MarginRow, MarginRow.key(operation.contract))
-        _wake(books, MarginRow(operation, before.next_ms if before else 0), place.time_ms)
-
-
-def _wake(books: Books, margin: MarginRow, time_ms: int) -> None:
-    identifier = margin.terms.contract
-    unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
-    schedule(books, time_ms, DueKind.MARGIN, identifier)
-    books.put(MarginRow, MarginRow.key(identifier), replace(margin, next_ms=time_ms))
+        wake_margin(books, MarginRow(operation, before.next_ms if before else 0), place.time_ms)
 
 
 def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: values a contract and adjusts its collateral."""
     row, margin = require_contract(books, reference), books.row(MarginRow, MarginRow.key(reference))
     assert margin is not None, "margin is due that nobody has agreed on"
-    has_time = margin.default_day > place.time_ms // DAY_MS
-    if margin.call and (lost_ms := outage_ms(books, place, margin.next_ms, has_time=has_time)):
-        margin = replace(margin, default_day=margin.default_day + (lost_ms + DAY_MS - 1) // DAY_MS)
+    if place.has(Gate.MARGIN_CALLS):
+        margin, adjust = _postpone(books, place, row, margin), _adjust
+    else:
+        margin, adjust = legacy_margin.postpone_default(books, place, margin), legacy_margin.replace_call
     contract, mark = None, books.savepoint()
     try:
         contract = row.contract(books, place)
-        _adjust(books, place, row, replace(margin, untold="", blocked=""), contract)
+        adjust(books, place, row, replace(margin, untold="", blocked=""), contract)
     except faults_of_terms(place) as error:
         books.roll_back_to(mark)
         untold = error.what if isinstance(error, InvalidInput) and error.code == "not_observed" else ""
-        _wake(books, replace(margin, untold=untold), place.time_ms + RETRY_MS)
+        wake_margin(books, replace(margin, untold=untold), place.time_ms + RETRY_MS)
     return cost_of(contract)
 
 
+def _postpone(books: Books, place: BlockContext, row: ContractRow, margin: MarginRow) -> MarginRow:
+    """Move the deadlines that an outage or a closed day has affected."""
+    if not margin.call:
+        return margin
+    calendar = calendar_of(books, row.decoded_terms())
+    calls = margin.open_calls(calendar)
+    lost_ms = lost_by_calls_ms(books, place, calls, margin.next_ms)
+    return margin.with_calls(place, calendar, postpone_calls(calls, calendar, lost_ms, place.time_ms))
+
+
 def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginRow, contract: Contract) -> None:
-    terms, calendar = margin.terms, calendar_of(books, contract.terms)
-    today, next_day_ms = calendar.day_of(place.time_ms), calendar.next_settlement_ms(0, place.time_ms + 1)
+    terms, calendar, now_ms = margin.terms, calendar_of(books, contract.terms), place.time_ms
+    today, next_ms = calendar.day_of(now_ms), calendar.next_settlement_ms(0, now_ms + 1)
     if not calendar.is_business_day(today):
-        _wake(books, margin, next_day_ms)
+        wake_margin(books, margin, next_ms)
         return
-    valuation = valuation_of(books, place, contract, terms.money, today, margin.received)
-    keeps_debts = place.has(Gate.CONTRACT_DEBTS_SURVIVE)
-    if keeps_debts:
-        exposure = value_of(books, place, row, terms, contract, today)
-    else:
-        exposure = exposure_of(books, row, terms, contract, today)
+    exposure = value_of(books, place, row, terms, contract, today)
     debtor = row.terms.other if exposure > 0 else row.terms.by
-    _give_back(books, place, terms, row.other(debtor), U64_MAX)
-    missing = max(0, abs(exposure) - terms.threshold) - _cover(valuation, margin, debtor)
-    if not place.has(Gate.EXACT_CONTRACT_AMOUNTS):
-        missing = min(missing, U64_MAX)
+    give_back(books, place, terms, row.other(debtor), U64_MAX)
+    cover, untold = _cover(valuation_of(books, place, contract, terms.money, today, margin.received), margin, debtor)
+    missing = max(0, abs(exposure) - terms.threshold) - cover
     if -missing >= terms.minimum_transfer:
-        _give_back(books, place, terms, debtor, -missing)
-    if missing < max(1, terms.minimum_transfer) or not _is_short(books, place, terms, debtor, missing):
-        _wake(books, replace(margin, call=(), default_day=0), next_day_ms)
-        return
-    default_day = margin.default_day
-    if is_new := [each.payer for each in margin.call] != [debtor]:
-        default_day = day_of(end_of(today * DAY, contract.terms.gracePeriod))
-    called = replace(margin, call=(Owed.of(place, terms.money, debtor, missing),), default_day=default_day)
-    awaits_receipts = is_new and place.has(Gate.PAYMENTS_SETTLE_JOINTLY)  # Those of this moment may not have run yet.
-    if today < default_day or awaits_receipts or outage_ms(books, place, margin.next_ms):
-        _wake(books, called, place.time_ms + RETRY_MS)
-    elif not keeps_debts:
-        close_out(books, place, row, terms, contract, debtor)
-    elif blocked := wind_up(books, place, row, contract, debtor):
-        _wake(books, replace(called, blocked=blocked), place.time_ms + RETRY_MS)
+        give_back(books, place, terms, debtor, -missing)
+    deadline_ms = deadline_on(calendar, day_of(end_of(today * DAY, contract.terms.gracePeriod)), now_ms)
+    calls = revalue_calls(margin.calls, debtor, max(0, missing), terms.minimum_transfer, deadline_ms, now_ms)
+    for amount in (total_of(calls), overdue_total(calls)):
+        if calls and amount and not is_short_of_margin(books, place, terms, debtor, amount):
+            calls = credit_pledge(calls, debtor, amount)
+    margin = replace(margin.with_calls(place, calendar, calls), untold=untold)
+    if overdue_total(calls):
+        if blocked := wind_up(books, place, _with_penalties(books, place, row, contract), contract, debtor):
+            wake_margin(books, replace(margin, blocked=blocked), now_ms + RETRY_MS)
+    elif calls or untold:
+        wake_margin(books, margin, min([now_ms + RETRY_MS, *(call.deadline_ms for call in calls)]))
+    else:
+        wake_margin(books, margin, next_ms)
 
 
-def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> int:
-    """Return the value of a side's pledged collateral, after haircuts."""
-    terms = margin.terms
-    haircuts = {terms.money: NO_RATE} | {each.asset: each.haircut for each in margin.eligible}
-    return sum(
-        valuation.worth(asset, amount, haircuts[asset])
-        for account, asset, amount in pledges_of(valuation.books, terms.contract)
-        if account == side and asset in haircuts
-    )
+def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> tuple[int, str]:
+    """Return the value of a side's collateral after haircuts, and the first price that is missing.
 
-
-def _give_back(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes, most: int) -> None:
-    spot = Spot(Bucket.PLEDGED, terms.contract)
-    if amount := min(most, amount_in(books, terms.money, side, spot)):
-        move(books, place, Movement(terms.money, side, spot, side, FREE_SPOT, amount, Cause.RETURN, 0))
-
-
-def _is_short(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes, amount: int) -> bool:
-    """Try to pledge a side's free money as margin, and return whether that failed by the side's own fault.
-
-    A quarantine of the money is not its fault.
+    Raise InvalidInput ``not_observed`` if there is no mark and no security has a price.
     """
-    spot = Spot(Bucket.PLEDGED, terms.contract)
-    movement = Movement(terms.money, side, FREE_SPOT, side, spot, amount, Cause.OWNER, 0)
-    try:
-        move(books, place, movement)
-    except Refused as refusal:
-        return is_at_fault(books, place, movement, refusal)
-    books.put(Pledged, Pledged.key(terms.contract, side, terms.money), Pledged())
-    return False
+    value, errors, is_published = 0, [], bool(margin.terms.mark)
+    for asset, units, haircut in collateral_of(valuation.books, margin, side):
+        try:
+            value += valuation.worth(asset, units, haircut)
+            is_published |= bool(units) and not currency_of(asset)
+        except InvalidInput as error:
+            errors.append(error)
+    if errors and not is_published:
+        raise errors[0]
+    return value, errors[0].what if errors else ""
+
+
+def _with_penalties(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> ContractRow:
+    """Return the row with the penalties on its late payments, as of the last attempt to pay."""
+    if not row.owed or not row.clocks:
+        return row
+    terms, calendar = contract.terms, calendar_of(books, contract.terms)
+    patience = {each.account: patience_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
+    return row.owing(place, with_penalties(books, row, terms, patience))
+
+
+def note_pledge(books: Books, place: BlockContext, row: ContractRow, account: bytes, asset: bytes, units: int) -> None:
+    """Credit a pledge to the open margin calls. An asset that is not eligible, or has no fresh price, meets none."""
+    margin = books.row(MarginRow, MarginRow.key(row.terms.id))
+    if margin is None or not margin.call or asset not in margin.haircuts:
+        return
+    with suppress(InvalidInput):
+        contract = row.contract(books, place)
+        calendar = calendar_of(books, contract.terms)
+        today = calendar.day_of(place.time_ms)
+        valuation = valuation_of(books, place, contract, margin.terms.money, today, margin.received)
+        value = valuation.worth(asset, units, margin.haircuts[asset])
+        calls = credit_pledge(margin.open_calls(calendar), account, value)
+        books.put(MarginRow, MarginRow.key(row.terms.id), margin.with_calls(place, calendar, calls))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({AgreeMargin: AgreeMarginRule()})

@@ -29,7 +29,7 @@ from p2pledger.market.features.contracts.rows import (
     require_contract,
 )
 from p2pledger.market.features.contracts.terms import running
-from p2pledger.market.features.contracts.views import margin_needs, next_step
+from p2pledger.market.features.contracts.views import margin_steps, next_step
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.errors import InvalidInput
@@ -59,10 +59,9 @@ def _contract_tasks(read: Reading, identifier: bytes, row: ContractRow, accounts
 
 
 def _margin_tasks(read: Reading, identifier: bytes, margin: MarginRow, accounts: set[bytes]) -> Iterator[TaskLine]:
-    needed, what = margin_needs(read, require_contract(read.books, identifier), margin)
-    operation = "publish_value" if margin.untold else "release_collateral" if margin.blocked else "secure_contract"
-    for account in needed & accounts:
-        yield TaskLine(operation, identifier, account, margin.next_ms, what)
+    for step in margin_steps(read, require_contract(read.books, identifier), margin):
+        for account in step.accounts & accounts:
+            yield TaskLine(step.operation, identifier, account, step.due_ms, step.text)
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:

@@ -10,7 +10,9 @@ from typing import Annotated, ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.limits import count_usage
+from p2pledger.market.conditions.margin_calls import Calls, MarginCall, total_of
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.conditions.valuation import owed_since
@@ -35,6 +37,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.text.rates import NO_RATE
 
 
 class ContractStatus(IntEnum):
@@ -252,8 +255,8 @@ class Pledged(PartRow):
 class MarginRow(PartRow):
     """A running contract's margin agreement, and the time of its next valuation.
 
-    ``call`` is the amount that a side has failed to pledge, if any; that side defaults on ``default_day``. ``untold``
-    names the price or rate that the last valuation lacked.
+    ``call`` is the sum of the open margin calls, if any, and ``default_day`` the day of the first deadline. ``untold``
+    names a price or rate that the last valuation lacked.
     """
 
     table: ClassVar[Table] = Table.CONTRACTS
@@ -268,10 +271,27 @@ class MarginRow(PartRow):
     """The obstacle that delays the close-out, if some collateral may not be transferred."""
     received: Annotated[tuple[Eligible, ...], since(5)] = ()
     """Outturns of eligible assets, which count as collateral too."""
+    calls: Annotated[tuple[MarginCall, ...], since(9)] = ()
 
     @property
     def eligible(self) -> tuple[Eligible, ...]:
         return (*self.terms.eligible, *self.received)
+
+    @property
+    def haircuts(self) -> dict[bytes, int]:
+        """The encoded haircut of each asset that counts as margin."""
+        return {self.terms.money: NO_RATE} | {each.asset: each.haircut for each in self.eligible}
+
+    def open_calls(self, calendar: CalendarRow) -> Calls:
+        """Return the open margin calls. One from rules version 8 is due at the cut-off of its day of default."""
+        deadline_ms = calendar.cut_off_ms(self.default_day)
+        return self.calls or tuple([MarginCall(x.payer, b"", deadline_ms).with_amount(x.total) for x in self.call])
+
+    def with_calls(self, place: BlockContext, calendar: CalendarRow, calls: Calls) -> MarginRow:
+        if not calls:
+            return replace(self, call=(), default_day=0, calls=())
+        total = Owed.of(place, self.terms.money, calls[0].debtor, total_of(calls))
+        return replace(self, call=(total,), default_day=calendar.day_of(calls[0].deadline_ms), calls=calls)
 
 
 def require_contract(books: Books, identifier: bytes) -> ContractRow:
@@ -326,6 +346,14 @@ def wake(books: Books, identifier: bytes, row: ContractRow, time_ms: int) -> Con
     row = replace(row, next_ms=time_ms)
     _put(books, identifier, row)
     return row
+
+
+def wake_margin(books: Books, margin: MarginRow, time_ms: int) -> None:
+    """Write a margin agreement, and schedule its next valuation."""
+    identifier = margin.terms.contract
+    unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
+    schedule(books, time_ms, DueKind.MARGIN, identifier)
+    books.put(MarginRow, MarginRow.key(identifier), replace(margin, next_ms=time_ms))
 
 
 def end(

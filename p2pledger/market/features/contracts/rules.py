@@ -17,6 +17,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts import publishing
 from p2pledger.market.features.contracts.description import admit_contract
 from p2pledger.market.features.contracts.execution import begin
+from p2pledger.market.features.contracts.margin import note_pledge
 from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.contracts.rows import (
     ContractRow,
@@ -136,7 +137,7 @@ class SecureContractRule:
     signed by   by
     needs       a contract that has not ended; enough free units; a counterparty that may hold them; at most 16 assets
                 pledged by both sides
-    changes     the amount moves from free to pledged
+    changes     the amount moves from free to pledged, and is credited to the oldest margin calls
     refuses     (unknown_contract), contract_ended, not_permitted, bad_contract, ineligible, holder_limit, zero_amount,
                 insufficient_free, the guards
     """
@@ -159,6 +160,8 @@ class SecureContractRule:
         holders.judge(books, place, asset, holder_of(books, row.other(account)), judged, holder_of(books, account))
         move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
         books.put(Pledged, key, Pledged())
+        if place.has(Gate.MARGIN_CALLS):
+            note_pledge(books, place, row, account, asset, amount)
 
 
 class ReleaseCollateralRule:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
+from typing import NamedTuple
 
 from p2pledger.market.conditions.valuation import lapse_of
 from p2pledger.market.contracts.moments import day_of
@@ -131,15 +132,34 @@ def _blocked(row: ContractRow, why: str) -> tuple[set[bytes], str]:
 
 def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[set[bytes], str]:
     """Return the accounts that a margin agreement waits for, and a description of the action needed."""
+    steps = list(margin_steps(read, row, margin))
+    text = "; ".join(each.text for each in steps) or f"margin is valued at {time_text(margin.next_ms)}"
+    return {account for each in steps for account in each.accounts}, text
+
+
+class MarginStep(NamedTuple):
+    operation: str
+    accounts: set[bytes]
+    text: str
+    due_ms: int
+
+
+def margin_steps(read: Reading, row: ContractRow, margin: MarginRow) -> Iterator[MarginStep]:
+    """Yield the actions that a margin agreement waits for: a missing price, and each margin call."""
     if margin.untold:
-        return set(row.terms.publishers), untold_text(read, row.terms.publishers, margin.untold, margin.next_ms)
+        text = untold_text(read, row.terms.publishers, margin.untold, margin.next_ms)
+        yield MarginStep("publish_value", set(row.terms.publishers), text, margin.next_ms)
     if margin.blocked:
-        return _blocked(row, margin.blocked)
-    for call in margin.call:
-        amount = f"{amount_text(call.total, read.decimals(call.asset))} {read.labels.asset(call.asset)}"
-        until = f"or defaults on {day_text(margin.default_day)}"
-        return {call.payer}, f"margin call: {read.called(call.payer)} has to cover {amount} more, {until}"
-    return set(), f"margin is valued at {time_text(margin.next_ms)}"
+        yield MarginStep("release_collateral", *_blocked(row, margin.blocked), margin.next_ms)
+        return
+    calls = [(x.debtor, x.amount, f"at {time_text(x.deadline_ms)}", x.deadline_ms) for x in margin.calls]
+    if not calls and not margin.untold:  # A call from before rules version 9 has only a day.
+        calls = [(x.payer, x.total, f"on {day_text(margin.default_day)}", margin.next_ms) for x in margin.call]
+    money = margin.terms.money
+    for debtor, amount, when, due_ms in calls:
+        missing = f"{amount_text(amount, read.decimals(money))} {read.labels.asset(money)}"
+        text = f"margin call: {read.called(debtor)} has to cover {missing} more, or defaults {when}"
+        yield MarginStep("secure_contract", {debtor}, text, due_ms)
 
 
 def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:

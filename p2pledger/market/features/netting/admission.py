@@ -9,7 +9,7 @@ Only the principal legs enter a cycle. The charges are paid or owed after its pa
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import islice
 from typing import Final
 
@@ -136,7 +136,7 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
         return
     if row.due_ms > cycle.place.time_ms:
         return  # The cycle closes early, and the instruction keeps its time.
-    if _is_stopped_by_a_side(cycle, judged, trade) and (sides := novate_in(cycle, trade)):
+    if (stopping := _stopping_members(cycle, judged, trade)) and (sides := novate_in(cycle, trade, stopping)):
         cycle.row = replace(cycle.row, novated=cycle.row.novated + 1)
         for side in sides.values():
             cycle.cost += len(side.legs)
@@ -149,10 +149,10 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
     settle_due(books, cycle.place, trade.identifier)
 
 
-def novate_in(cycle: Cycle, trade: Trade) -> dict[bytes, Trade]:
+def novate_in(cycle: Cycle, trade: Trade, failing: Collection[bytes]) -> dict[bytes, Trade]:
     """Novate a trade of a cycle to the central counterparty at today's prices. Return each account's side, or {}."""
     books, place, market = cycle.books, cycle.place, cycle.market
-    return novate_within_caps(books, place, market, trade, Prices.at(books, place, market))
+    return novate_within_caps(books, place, market, trade, Prices.at(books, place, market), failing)
 
 
 def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
@@ -172,21 +172,20 @@ def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
     return True
 
 
-def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> bool:
-    """Return whether a guaranteed trade is valid, except that a member has put it on hold or is under a regulatory
-    order.
-    """
+def _stopping_members(cycle: Cycle, judged: BlockContext, trade: Trade) -> set[bytes]:
+    """Return the members that hold a guaranteed trade or are under a regulatory order, if it is otherwise valid."""
     books, row = cycle.books, trade.row
     if not has_guarantee(books, cycle.market, trade):
-        return False
-    givers = dict.fromkeys(leg.giver for leg in trade.principal)
-    said = [books.row(AffirmationRow, affirmation_key(trade.identifier, giver)) for giver in givers]
-    holds = sum(each.held for each in said if each is not None)
+        return set()
+    said = {
+        leg.giver: books.row(AffirmationRow, affirmation_key(trade.identifier, leg.giver)) for leg in trade.principal
+    }
+    holders = {giver for giver, each in said.items() if each is not None and each.held}
     try:
-        judge_instruction(books, judged, replace(row, holds=row.holds - holds), trade.legs, trade.identifier)
+        judge_instruction(books, judged, replace(row, holds=row.holds - len(holders)), trade.legs, trade.identifier)
     except Refused:
-        return False
-    return holds > 0 or _is_ordered(books, trade.principal)
+        return set()
+    return holders | {leg.giver for leg in trade.principal if _is_ordered(books, [leg])}
 
 
 def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:

@@ -18,6 +18,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.close_out_values import CloseOutValues, Entitlement
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.markets import MarketRow, Member
 from p2pledger.market.conditions.omnibus import in_proportion
@@ -25,7 +26,7 @@ from p2pledger.market.conditions.orders import OrderRow, attachments_of
 from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.reorganisations import changes_since, converting_assets, scope_of
-from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.conditions.valuation import DatedPrice, Valuation
 from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -148,20 +149,21 @@ class Prices:
         self._valuation = partial(Valuation, books, rules_version=rules_version, needs_currency=market.needs_currency)
         self._day = require_calendar(books, market.name).day_of(time_ms)
         self._published = Published(books=books, publishers=market.publishers, greatest_age=market.greatest_age)
-        self._newest: dict[bytes, Fraction | None] = {}
+        self._newest: dict[bytes, DatedPrice | None] = {}
+        self.counts_income = Gate.CLOSE_OUT_VALUES.applies(rules_version)
 
     @classmethod
     def at(cls, books: Books, place: BlockContext, market: MarketRow) -> Prices:
         """Return the prices at a block's time, under its rules."""
         return cls(books, market, place.time_ms, place.rules_version)
 
-    def _price(self, published: Published, asset: bytes, haircut: int = NO_RATE) -> Fraction:
+    def _valuation_of(self, published: Published, asset: bytes) -> Valuation:
         books, market = self._books, self._market
         outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset))
         received = () if outturn is None else (Eligible(asset, outturn.haircut),)
-        return self._valuation(published, market.money, self._day, received).price(asset, haircut)
+        return self._valuation(published, market.money, self._day, received)
 
-    def _fix(self, price: Callable[[Published], Fraction]) -> Fraction | None:
+    def _fix(self, price: Callable[[Published], DatedPrice]) -> DatedPrice | None:
         """Return a price as published by this object's time, so that all steps of a close-out agree.
 
         If there was none, return the current one, or None.
@@ -174,31 +176,50 @@ class Prices:
     def fresh(self, asset: bytes, haircut: int = NO_RATE) -> Fraction | None:
         """Return an asset's price less the haircut, or None if the price is stale."""
         try:
-            return self._price(self._published, asset, haircut)
+            return self._valuation_of(self._published, asset).price(asset, haircut)
         except InvalidInput:
             return None
 
     def newest(self, asset: bytes) -> Fraction | None:
         """Return an asset's latest price, however old, or None if none was ever published."""
+        price = self._newest_dated(asset)
+        return None if price is None else price.value
 
-        def price(published: Published) -> Fraction:
+    def unit_value(self, asset: bytes, entitlement: Entitlement, record_ms: int = 0) -> Fraction | None:
+        """Return the close-out value of a unit at the latest price, or None.
+
+        With ``record_ms``, it is a unit from before the reorganisation with that record date.
+        """
+        price = self._before(asset, record_ms) if record_ms else self._newest_dated(asset)
+        if price is None or not self.counts_income:
+            return None if price is None else price.value
+        values = CloseOutValues(
+            self._books, self._market.money, lambda x: price if x == asset else self._newest_dated(x)
+        )
+        return values.unit_value(asset, entitlement)
+
+    def unit_income(self, asset: bytes, entitlement: Entitlement) -> Fraction:
+        return CloseOutValues(self._books, self._market.money, self._newest_dated).unit_income(asset, entitlement)
+
+    def _newest_dated(self, asset: bytes) -> DatedPrice | None:
+        def price(published: Published) -> DatedPrice:
             try:
-                return self._price(published, asset)
+                return self._valuation_of(published, asset).dated_price(asset)
             except InvalidInput:
-                return self._price(replace(published, greatest_age=_ANY_AGE), asset)
+                return self._valuation_of(replace(published, greatest_age=_ANY_AGE), asset).dated_price(asset)
 
         if asset not in self._newest:
             self._newest[asset] = self._fix(price)
         return self._newest[asset]
 
-    def before(self, asset: bytes, record_ms: int) -> Fraction | None:
+    def _before(self, asset: bytes, record_ms: int) -> DatedPrice | None:
         """Return an asset's newest price in the units from before the reorganisation with this record date, or None."""
         changes = changes_since(self._books, asset, record_ms - 1)
         day = min([self._day, *(each.terms.record_day for each in changes[:1])])
 
-        def price(published: Published) -> Fraction:
+        def price(published: Published) -> DatedPrice:
             prices = replace(published, greatest_age=_ANY_AGE), self._market.money, day
-            return self._valuation(*prices, is_historic=True).price(asset)
+            return self._valuation(*prices, is_historic=True).dated_price(asset)
 
         return self._fix(price)
 
@@ -217,7 +238,7 @@ def share_cover(
     """
     left, cost = dict(claims), len(claims)
     for asset, units, _ in cover_of(books, market, debtor):
-        price = prices.newest(asset)
+        price = prices.unit_value(asset, Entitlement(place.time_ms))
         if not price:
             continue
         creditors = list(left)

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import islice
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
@@ -36,18 +36,16 @@ from p2pledger.market.features.netting.guarantees import (
     account_facing,
     has_sides,
     novate_within_caps,
-    replacement_cost,
-    set_cost,
+    release_side,
 )
 from p2pledger.market.features.netting.novation import Trade, is_among_members
+from p2pledger.market.features.netting.penalties import pay_penalties_from_cover
+from p2pledger.market.features.netting.replacement import replacement_cost, value_any_legs
 from p2pledger.market.features.settlement.agreement import terminate
-from p2pledger.market.features.settlement.charges import principal_legs
-from p2pledger.market.features.settlement.former_legs import former_legs
 from p2pledger.market.features.settlement.rows import (
     NEVER,
     InstructionRow,
     IsoReason,
-    LegRow,
     Moment,
     Processing,
     legs_of,
@@ -56,6 +54,7 @@ from p2pledger.market.holdings.due import Due, DueKind
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import since
 
 __all__ = ["CLOSED_OUT", "DefaultRow", "advance_default", "close_out", "default_id", "require_default", "waiting_trade"]
 
@@ -76,6 +75,7 @@ class DefaultRow(PartRow):
     closed_out: int = 0
     unpriced: int = 0
     cursor: bytes = b""
+    penalty_cursor: Annotated[bytes, since(9)] = b""
 
 
 def require_default(books: Books, identifier: bytes) -> DefaultRow:
@@ -114,14 +114,15 @@ def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade
     # A trade that was made later gives no claim: the member could hand its cover to a friend.
     if trade.row.entry.height <= default.declared.height:
         prices = Prices(books, market, default.declared.time_ms, place.rules_version)
-        if sides := novate_within_caps(books, place, market, trade, prices):
+        if sides := novate_within_caps(books, place, market, trade, prices, failed):
             for side in sides.values():
                 close_out(books, place, market, side)
             return True
         if debts_stay and account_facing(market, trade.legs) == debtor:
-            if replacement_cost(prices, trade.legs, debtor) is None:
+            if (cost := replacement_cost(books, prices, trade, debtor)) is None:
                 return False  # It stays open until it settles or has a price.
-            set_cost(books, market, debtor, trade.identifier, None)
+            if borne := release_side(books, place, market, debtor, trade.identifier, cost):
+                add_debt(books, market, debtor, market.central_counterparty, -borne)
         is_priced = _note_claims(books, place, market, trade, default)
     terminate(books, place, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
@@ -134,28 +135,10 @@ def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
     return member is not None and member.is_in_default
 
 
-def _priced_legs(books: Books, prices: Prices, trade: Trade, debtor: bytes) -> list[tuple[LegRow, Fraction]] | None:
-    """Return the debtor's legs in a trade with their prices, or None if a price is missing.
-
-    If a reorganisation has replaced legs by outturns without a price, use the former legs.
-    """
-    former = former_legs(books, trade.identifier, trade.row)
-    for record_ms in (0, *sorted({each.until_ms for each in former}, reverse=True)):
-        legs = [each.leg for each in former if each.until_ms == record_ms] if record_ms else trade.legs
-        priced = []
-        for leg in (each for each in principal_legs(legs) if debtor in (each.giver, each.taker)):
-            if (price := prices.before(leg.asset, record_ms) if record_ms else prices.newest(leg.asset)) is None:
-                break
-            priced.append((leg, price))
-        else:
-            return priced
-    return None
-
-
 def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
     """Record the other members' costs of replacing a trade. Return False if a price is missing."""
     debtor, prices = default.account, Prices(books, market, default.declared.time_ms, place.rules_version)
-    if (priced := _priced_legs(books, prices, trade, debtor)) is None:
+    if (priced := value_any_legs(books, prices, trade, debtor)) is None:
         return False
     worth: dict[bytes, Fraction] = {}
     for leg, price in priced:
@@ -192,9 +175,16 @@ def advance_default(books: Books, place: BlockContext, market: MarketRow, identi
         recall_claims(books, market, row.account)
     debts = books.rows(Debt, Debt.prefix(market.id, row.account))
     claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
-    cost += share_cover(
-        books, place, market, row.account, claims, Prices(books, market, row.declared.time_ms, place.rules_version)
-    )
+    prices = Prices(books, market, row.declared.time_ms, place.rules_version)
+    cost += share_cover(books, place, market, row.account, claims, prices)
+    if place.has(Gate.CLOSE_OUT_VALUES):
+        after, penalty_cost = pay_penalties_from_cover(books, place, market, row.account, prices, row.penalty_cursor)
+        books.put(
+            DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), penalty_cursor=after)
+        )
+        cost += penalty_cost
+        if after:
+            return cost
     is_owing = debts_stay and _carry_balances(books, place, market, row.account)
     end_membership(books, place, market, row.account, 0, keeps_cover=is_owing)
     ended = replace(require_default(books, identifier), ended=Moment(place.height, place.time_ms), cursor=b"")

@@ -2,12 +2,16 @@
 
 A *side* is an agreed trade between the central counterparty and one account, usually the result of a novation. Its
 *replacement cost* is the value of the account's deliveries less that of its receipts, at the newest published prices.
-A member's *exposure* is the sum of the positive replacement costs of its open sides, plus its unpaid debt to the
-central counterparty. Gains do not offset losses, because a member can choose which of its sides to settle.
+A member's *exposure* is the sum of the positive replacement costs of its open sides, plus its unpaid debts and
+penalties to the central counterparty. Gains do not offset losses, because a member can choose which sides to settle.
 
-A trade is novated only if every member's exposure then stays within its cap. A side does not expire, and if it is
-cancelled, its replacement cost becomes an obligation. Only a side in a successor with holder rules or restrictions
-expires, once it has a price, because these may bar its receiver or the central counterparty for good.
+A trade is novated only if the failing member's exposure then stays within its cap. If the side of a performing member
+exceeds her cap, the failing one is *surety* for the excess until that side has ended. So her cap never ends her
+guarantee, and two members together cannot take more from the central counterparty than their caps.
+
+A side does not expire, and if it is cancelled, its replacement cost becomes an obligation. Only a side in a successor
+with holder rules or restrictions expires, once it has a price, because these may bar its receiver or the central
+counterparty for good.
 
 Settlement knows nothing of this, so the core settles a side like any other trade. Instead, a scheduled task reviews
 each side just before each cycle: it revalues an open side, and releases one that has ended.
@@ -15,9 +19,8 @@ each side just before each cycle: it revalues an open side, and releases one tha
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from fractions import Fraction
 from itertools import islice
 from typing import Annotated, ClassVar, Final
 
@@ -33,6 +36,8 @@ from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
+from p2pledger.market.features.netting.penalties import pay_penalties_from_cover, penalties_to_central
+from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.added_charges import collect_added_charges
 from p2pledger.market.features.settlement.agreement import end_fail, terminate
 from p2pledger.market.features.settlement.charges import principal_legs
@@ -73,6 +78,9 @@ class Guarantee(PartRow):
 
     cost: int
     assets: Annotated[tuple[bytes, ...], since(6)] = ()
+    surety: Annotated[bytes, since(9)] = b""
+    surety_amount: Annotated[int, since(9)] = 0
+    """The part of the cost for which the member ``surety`` answers. It counts in the ``GuaranteeSum`` of both."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,41 +99,72 @@ def guaranteed_cost(books: Books, market: MarketRow, account: bytes) -> int:
 
 
 def has_sides(books: Books, market: MarketRow, account: bytes = b"") -> bool:
-    """Return whether the account has a guaranteed side that is not released. With no account, whether anybody has."""
-    return any(books.rows(Guarantee, Guarantee.prefix(market.id, account)))
+    """Return whether the account has a guaranteed side that is not released, or is surety for one.
+
+    With no account, return whether anybody has.
+    """
+    is_surety = bool(account) and guaranteed_cost(books, market, account) > 0
+    return is_surety or any(books.rows(Guarantee, Guarantee.prefix(market.id, account)))
 
 
-def exposure_to(books: Books, market: MarketRow, account: bytes) -> int:
+def exposure_to(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> int:
     """Return the central counterparty's exposure to an account, in the market's money."""
     central = market.central_counterparty
     if not central:
         return 0
     unpaid = max(0, debt_of(books, market, account, central).balance) + open_claim(books, market, account, central)
+    if place.has(Gate.CLOSE_OUT_VALUES):
+        unpaid += penalties_to_central(books, market, account)
     return guaranteed_cost(books, market, account) + unpaid
 
 
-def replacement_cost(prices: Prices, legs: Sequence[LegRow], account: bytes) -> int | None:
-    """Return the value of an account's deliveries less its receipts; None if an asset never had a price."""
-    cost = Fraction()
-    for leg in principal_legs(legs):
-        if account in (leg.giver, leg.taker):
-            price = prices.newest(leg.asset)
-            if price is None:
-                return None
-            cost += price * (leg.amount if leg.giver == account else -leg.amount)
-    return int(cost)
+def _add_to_sum(books: Books, market: MarketRow, account: bytes, change: int) -> None:
+    total = guaranteed_cost(books, market, account) + change
+    encoded = GuaranteeSum(total.to_bytes((total.bit_length() + 7) // 8, "big"))
+    books.put(GuaranteeSum, GuaranteeSum.key(market.id, account), encoded if total else None)
 
 
 def set_cost(books: Books, market: MarketRow, account: bytes, side: bytes, cost: int | None) -> None:
-    """Record the replacement cost of a side. None releases the side."""
+    """Record the replacement cost of a side. None releases the side, and its surety."""
     key = Guarantee.key(market.id, account, side)
     before = books.row(Guarantee, key)
-    after = None if cost is None else Guarantee(min(max(0, cost), U64_MAX), before.assets if before else ())
+    after = None if cost is None else replace(before or Guarantee(0), cost=min(max(0, cost), U64_MAX))
     if before != after:
-        total = guaranteed_cost(books, market, account) + (after.cost if after else 0) - (before.cost if before else 0)
         books.put(Guarantee, key, after)
-        encoded = GuaranteeSum(total.to_bytes((total.bit_length() + 7) // 8, "big"))
-        books.put(GuaranteeSum, GuaranteeSum.key(market.id, account), encoded if total else None)
+        _add_to_sum(books, market, account, (after.cost if after else 0) - (before.cost if before else 0))
+    if before and before.surety and not after:
+        _add_to_sum(books, market, before.surety, -before.surety_amount)
+
+
+def release_side(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: bytes, cost: int) -> int:
+    """Release a side that has ended with this replacement cost, and return the part that its surety bears.
+
+    The surety owes that part to the central counterparty, and the account owes it to the surety.
+    """
+    row = books.row(Guarantee, Guarantee.key(market.id, account, side))
+    set_cost(books, market, account, side, None)
+    if row is None or (borne := min(row.surety_amount, cost)) <= 0:
+        return 0
+    prices = Prices.at(books, place, market)
+    _claim(books, place, market, row.surety, market.central_counterparty, borne, prices)
+    _claim(books, place, market, account, row.surety, borne, prices)
+    return borne
+
+
+def _is_closed_out(books: Books, market: MarketRow, account: bytes) -> bool:
+    return member_of(books, market, account) is None and has_defaulted(books, market, account)
+
+
+def _claim(
+    books: Books, place: BlockContext, market: MarketRow, debtor: bytes, creditor: bytes, amount: int, prices: Prices
+) -> None:
+    """Make an amount an obligation, or a gain if it is negative. The cover of a closed-out member pays first."""
+    add_debt(books, market, debtor, creditor, amount)
+    before = debt_of(books, market, debtor, creditor).recovered
+    if _is_closed_out(books, market, debtor) and amount > 0 and order_on_cover(books, place, market, debtor) is None:
+        share_cover(books, place, market, debtor, {creditor: amount}, prices)
+    recovered = debt_of(books, market, debtor, creditor).recovered - before
+    carry(books, place, market, debtor, creditor, amount - recovered)
 
 
 def note_assets(books: Books, key: bytes) -> None:
@@ -136,10 +175,10 @@ def note_assets(books: Books, key: bytes) -> None:
 
 
 def novate_within_caps(
-    books: Books, place: BlockContext, market: MarketRow, trade: Trade, prices: Prices
+    books: Books, place: BlockContext, market: MarketRow, trade: Trade, prices: Prices, failing: Collection[bytes]
 ) -> dict[bytes, Trade]:
     """Novate a guaranteed trade and return each account's side. If a cap would be exceeded, change nothing and return
-    {}.
+    {}. ``failing`` has the members that cause the novation.
 
     Without a published price, a venue's trade counts at its own price. Two members could agree on any price, so their
     own trade is then not guaranteed.
@@ -151,17 +190,22 @@ def novate_within_caps(
     agreed = agreed_parties(books, trade.row, trade.legs)
     if any(leg.asset != market.money and holder_of(books, leg.taker) not in agreed for leg in trade.principal):
         return {}  # As a counterparty, the receiver would owe market claims on a trade that it never agreed to.
+    accounts = dict.fromkeys(leg.giver for leg in trade.principal)
+    surety = next((each for each in accounts if each in failing and place.has(Gate.FAILING_MEMBER_IS_SURETY)), b"")
     costs: dict[bytes, int] = {}
-    for account in dict.fromkeys(leg.giver for leg in trade.principal):
-        cost, member = replacement_cost(prices, trade.legs, account), member_of(books, market, account)
+    excesses: dict[bytes, int] = {}
+    for account in sorted(accounts, key=lambda each: each == surety):
+        cost, member = replacement_cost(books, prices, trade, account), member_of(books, market, account)
         if member is None or (cost is None and trade.row.origin is not Origin.VENUE):
             return {}
         costs[account] = max(0, cost or 0)
-        if exposure_to(books, market, account) + costs[account] > member.cap:
+        needed = costs[account] + (sum(excesses.values()) if account == surety else 0)
+        room = member.cap - exposure_to(books, place, market, account)
+        if surety and account not in failing:
+            is_ordered = needed and _is_ordered_first(books, place, market, account, trade)
+            excesses[account] = needed if is_ordered else max(0, needed - max(0, room))
+        elif needed > room or (needed and _is_ordered_first(books, place, market, account, trade)):
             return {}
-        order = order_on_cover(books, place, market, account) if costs[account] else None
-        if order is not None and order[0] <= trade.row.entry.height:
-            return {}  # The order comes before this claim on the cover.
     end_fail(books, place, trade.identifier, trade.row)
     sides = novate(books, market, trade, own_references=True)
     list_cancellation(books, place, trade.identifier, trade.row.trade_day)
@@ -169,8 +213,18 @@ def novate_within_caps(
     for account, side in sides.items():
         link_piece(books, side.identifier, trade.identifier)
         set_cost(books, market, account, side.identifier, costs.get(account, 0))
+        if excess := excesses.get(account, 0):
+            guarantee = Guarantee(min(costs[account], U64_MAX), surety=surety, surety_amount=excess)
+            books.put(Guarantee, Guarantee.key(market.id, account, side.identifier), guarantee)
+            _add_to_sum(books, market, surety, excess)
         _schedule_review(books, place, market, account, side.identifier)
     return sides
+
+
+def _is_ordered_first(books: Books, place: BlockContext, market: MarketRow, account: bytes, trade: Trade) -> bool:
+    """Return whether a regulatory order comes before this trade's claim on an account's cover."""
+    order = order_on_cover(books, place, market, account)
+    return order is not None and order[0] <= trade.row.entry.height
 
 
 def account_facing(market: MarketRow, legs: Sequence[LegRow]) -> bytes | None:
@@ -194,7 +248,7 @@ def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) 
     if books.row(Guarantee, Guarantee.key(market.id, account, identifier)) is None:
         if row.by != market.central_counterparty and member_of(books, market, account) is None:
             return row
-        cost = replacement_cost(Prices.at(books, place, market), legs, account)
+        cost = replacement_cost(books, Prices.at(books, place, market), trade, account)
         set_cost(books, market, account, identifier, cost or 0)
         _schedule_review(books, place, market, account, identifier)
     if _may_stay_barred(books, place, market, trade, account):
@@ -215,7 +269,7 @@ def _may_stay_barred(books: Books, place: BlockContext, market: MarketRow, side:
     has_rules = any(books.row(HolderRules, asset) or is_restricted(books, asset) for asset in present - agreed)
     if agreed <= present or not has_rules:
         return False
-    return replacement_cost(Prices.at(books, place, market), side.legs, account) is not None
+    return replacement_cost(books, Prices.at(books, place, market), side, account) is not None
 
 
 def _schedule_review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: bytes) -> None:
@@ -249,10 +303,9 @@ def review_sides(books: Books, place: BlockContext, market: MarketRow, account: 
 
 def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: Trade) -> bool:
     """Revalue or release a side, and return whether it is still open."""
-    (identifier, row, legs), central = side, market.central_counterparty
+    identifier, row, _ = side
     prices = Prices.at(books, place, market)
-    cost = replacement_cost(prices, legs, account)
-    is_closed_out = member_of(books, market, account) is None and has_defaulted(books, market, account)
+    cost, is_closed_out = replacement_cost(books, prices, side, account), _is_closed_out(books, market, account)
     if row.is_open:
         if cost is None:
             return True
@@ -260,12 +313,9 @@ def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes
             set_cost(books, market, account, identifier, cost)
             return True
         terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
-    set_cost(books, market, account, identifier, None)
-    if cost and (row.is_open or row.processing is Processing.CANCELLED):
-        add_debt(books, market, account, central, cost)
-        before = debt_of(books, market, account, central).recovered
-        if is_closed_out and cost > 0 and order_on_cover(books, place, market, account) is None:
-            share_cover(books, place, market, account, {central: cost}, prices)
-        recovered = debt_of(books, market, account, central).recovered - before
-        carry(books, place, market, account, central, cost - recovered)
+    owed = cost if cost and (row.is_open or row.processing is Processing.CANCELLED) else 0
+    if owed := owed - release_side(books, place, market, account, identifier, owed):
+        _claim(books, place, market, account, market.central_counterparty, owed, prices)
+    if is_closed_out and place.has(Gate.CLOSE_OUT_VALUES):
+        pay_penalties_from_cover(books, place, market, account, prices)
     return False

@@ -76,7 +76,7 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     withdraw_promises(books, entry.legs)
     cycle.row = replace(before, entered=before.entered - 1, novated=before.novated + 1)
     cycle.cost += 2 * len(entry.legs)
-    sides = novate_in(cycle, trade)
+    sides = novate_in(cycle, trade, [account])
     if sides and all(enter(cycle, side) for side in sides.values()):
         return rank_of(sides[account].identifier, sides[account].row)
     books.roll_back_to(mark)  # A cap forbids the novation, or the central counterparty may not hold the asset.

@@ -21,10 +21,11 @@ from p2pledger.market.features.netting.debts import carry
 from p2pledger.market.features.netting.guarantees import (
     Guarantee,
     note_assets,
-    replacement_cost,
+    release_side,
     review_guarantee,
-    set_cost,
 )
+from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.chain.versions import Gate
@@ -67,12 +68,13 @@ def _release_cancelled(books: Books, place: BlockContext, change: Change, key: b
     """
     market, account = books.row(MarketRow, MarketRow.key(key[1:17])), key[17:49]
     if market is not None and _is_cancelled_in(books, key[49:], change.asset):
-        set_cost(books, market, account, key[49:], None)
         cost = None
         if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
             prices = Prices(books, market, require_action(books, change.id).record_ms - 1, place.rules_version)
-            cost = replacement_cost(prices, legs_of(books, key[49:]), account)
-        if cost := row.cost if cost is None else cost:
+            side = Trade(key[49:], require_instruction(books, key[49:]), legs_of(books, key[49:]))
+            cost = replacement_cost(books, prices, side, account)
+        cost = row.cost if cost is None else cost
+        if cost := cost - release_side(books, place, market, account, key[49:], cost):
             add_debt(books, market, account, market.central_counterparty, cost)
             carry(books, place, market, account, market.central_counterparty, cost)
 

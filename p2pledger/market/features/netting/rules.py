@@ -31,6 +31,7 @@ from p2pledger.market.features.netting.cycles import Cycle, CycleRow, cycle_id
 from p2pledger.market.features.netting.debts import has_unpaid_claims
 from p2pledger.market.features.netting.defaults import DefaultRow, default_id
 from p2pledger.market.features.netting.guarantees import exposure_to, has_sides, review_sides
+from p2pledger.market.features.netting.penalties import has_uncounted_penalties, penalties_to_central
 from p2pledger.market.features.settlement.rows import Moment
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -92,6 +93,9 @@ def _require_paid_up(books: Books, place: BlockContext, market: MarketRow, accou
     """Review an account's sides, and refuse if it has an unpaid clearing debt."""
     review_sides(books, place, market, account)
     _require(not has_unpaid_claims(books, market, account), "the cover secures unpaid debts")
+    if place.has(Gate.CLOSE_OUT_VALUES) and market.central_counterparty:
+        is_owing = has_uncounted_penalties(books, market, account) or penalties_to_central(books, market, account)
+        _require(not is_owing, "the cover secures unpaid penalties")
 
 
 class SetNettingRule:
@@ -202,7 +206,7 @@ class JoinMarketRule:
         member = member_of(books, market, account)
         if member is not None and operation.cap < member.cap and place.has(Gate.GUARANTEE_WITHIN_CAP):
             review_sides(books, place, market, account)
-            _require(exposure_to(books, market, account) <= operation.cap, "the member owes more than this cap")
+            _require(exposure_to(books, place, market, account) <= operation.cap, "the member owes more than this cap")
         _require_covered(books, place, market, account, operation.cap)
         if member is None:
             if order := order_on_cover(books, place, market, account):
@@ -258,7 +262,7 @@ class WithdrawCoverRule:
         exposure = 0
         if place.has(Gate.GUARANTEE_WITHIN_CAP):
             _require_paid_up(books, place, market, account)
-            exposure = exposure_to(books, market, account)
+            exposure = exposure_to(books, place, market, account)
         move(books, place, Movement(asset, account, market.cover_spot, account, FREE_SPOT, amount, Cause.RETURN, code))
         if member_of(books, market, account) is not None:
             _require_covered(books, place, market, account, max(exposure, _require_member(books, market, account).cap))

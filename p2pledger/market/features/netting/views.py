@@ -179,7 +179,7 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
         if _may_read(read, market, account):
             owes = max(0, -cycle.net(market.money + account).net) if market.mode is NettingMode.CASH else 0
             if Gate.GUARANTEE_WITHIN_CAP.applies(read.place.rules_version):
-                owes = min(owes + exposure_to(books, market, account), U64_MAX)
+                owes = min(owes + exposure_to(books, read.place, market, account), U64_MAX)
             cover = min(prices.cover_value(account), U64_MAX)
             members.append(MemberLine(account, member.cap, cover, owes, member.is_in_default))
     is_gross = market.mode is NettingMode.GROSS

@@ -158,8 +158,9 @@ def is_retained(books: Books, row: Obligation) -> bool:
     """Return whether this is collateral that is not to be returned yet, because a debt that it secures is open."""
     converted = [terms.money for asset in row.secures if (terms := redemption_of(books, asset))]
     return any(
-        obligation(books, obligation_id(row.creditor, row.debtor, asset, DebtCause.CONTRACT, row.reference))
+        obligation(books, obligation_id(row.creditor, row.debtor, asset, cause, row.reference))
         for asset in (*row.secures, *converted)
+        for cause in (DebtCause.CONTRACT, DebtCause.REPO)
     )
 
 

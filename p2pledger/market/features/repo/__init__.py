@@ -6,6 +6,7 @@ delivery.py    moves the net difference when repos change
 cover.py       prices, each side's obligations, and its pledges
 income.py      income passed between the sides, and debt collection
 legs.py        scheduled tasks: the start and end legs
+legacy_margin.py  the margin call up to rules version 8
 margin.py      scheduled task: daily valuation and margin calls
 checks.py      shared preconditions
 opening.py     the rules for agreements, new repos and margin

@@ -3,6 +3,8 @@
 Securities whose title has passed stay in place and are set off against the cash. The net debtor's pledges pay the sum,
 and other pledges are released. The remainder is an obligation, which may be a surplus owed to the defaulter.
 
+Securities without a price count as nothing, and whoever then holds them owes them back. The defaulter performs first.
+
 The closing side states the prices that it obtained. The ledger cannot observe an external sale, so it requires them to
 be within the agreed tolerance of the published prices.
 """
@@ -10,7 +12,9 @@ be within the agreed tolerance of the published prices.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from fractions import Fraction
 from math import ceil
 from types import MappingProxyType
@@ -19,24 +23,29 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import (
     BlockContext,
+    Refused,
     Rule,
     require_asset,
 )
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.close_out_values import CloseOutValues, Entitlement
+from p2pledger.market.conditions.margin_calls import overdue_total, withdraw_excess
+from p2pledger.market.conditions.valuation import DatedPrice
 from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.repo.checks import (
     require,
     require_in_force,
     require_unordered,
 )
-from p2pledger.market.features.repo.cover import Pledge, Prices, net_debt, pledges_of, shortfall
+from p2pledger.market.features.repo.cover import Pledge, Prices, margin_needed, net_debt, pledges_of
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.income import current_repos
-from p2pledger.market.features.repo.legs import with_late_days
+from p2pledger.market.features.repo.legs import with_closed_days, with_late_days
 from p2pledger.market.features.repo.rows import (
     AgreementRow,
     RepoRow,
     RepoStatus,
+    calendar_under,
     debt_of,
     debts_under,
     outturn_assets,
@@ -51,6 +60,7 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
@@ -71,8 +81,8 @@ class CloseOutReposRule:
 
     who may     a side of a master agreement whose other side is in default; both sides together at any time
     signed by   by, then other if it is agreed
-    needs       a repurchase, margin call or debt that the other side has missed beyond its deadline; fresh prices, and
-                obtained prices within the tolerance; for an agreed close-out, only a price for each security and no
+    needs       a repurchase, margin call or debt that the other side has missed beyond its deadline; obtained prices
+                within the tolerance of fresh ones; for an agreed close-out, only a price for each security and no
                 regulatory order over the pledged units
     changes     all open repos are closed out; the net debtor's pledges pass to the other side up to the net sum, margin
                 first, unless ``by`` is the debtor and has enough free money; all other pledges are released; any
@@ -97,7 +107,9 @@ class CloseOutReposRule:
         else:
             require(_is_in_default(books, place, row, repos, operation.other), "the other side is not in default")
         prices = _prices_obtained(books, place, row.terms, operation)
-        repos = [with_late_days(each, prices.day) for each in repos]
+        calendar = calendar_under(books, identifier)
+        repos = [with_late_days(with_closed_days(place, calendar, each, prices.day), prices.day) for each in repos]
+        unpriced = _add_income(prices, operation, repos, pledges) if place.has(Gate.CLOSE_OUT_VALUES) else set()
         debtor, net_sum = net_debt(prices, repos)
         for each in repos:
             end_day = min(each.end_day or prices.day, prices.day)
@@ -110,7 +122,22 @@ class CloseOutReposRule:
         put_agreement(
             books, AgreementRow(row.terms, next_ms=queued_ms, net_payer=debtor, net_sum=low, excess=excess), 0
         )
-        _pay(prices, place, operation, pledges, outturns, debtor, net_sum)
+        in_kind = Counter[tuple[bytes, bytes]]()
+        for each in (each for each in repos if each.is_running and each.passes_title):
+            in_kind.update({(each.buyer, asset): n for asset, n in each.collateral.items() if n and asset in unpriced})
+        _pay(prices, operation, _Balance(debtor, net_sum, pledges, outturns, unpriced, in_kind))
+
+
+@dataclass(frozen=True, slots=True)
+class _Balance:
+    """The result of netting. ``in_kind`` has the equivalent securities without a price, by buyer and asset."""
+
+    debtor: bytes
+    net_sum: int
+    pledges: Sequence[Pledge]
+    outturns: Collection[bytes]
+    unpriced: Collection[bytes]
+    in_kind: Mapping[tuple[bytes, bytes], int]
 
 
 def _is_in_default(
@@ -121,7 +148,9 @@ def _is_in_default(
         return True
     if not row.call.is_default_of(account):
         return False
-    debtor, missing = shortfall(Prices(books, place, row.terms), repos)
+    debtor, missing = margin_needed(Prices(books, place, row.terms), row, repos)
+    if place.has(Gate.MARGIN_CALLS):
+        return overdue_total(withdraw_excess(row.open_calls, debtor, missing, row.terms.threshold + 1)) > 0
     return debtor == account and missing > row.terms.threshold
 
 
@@ -141,41 +170,76 @@ def _prices_obtained(books: Books, place: BlockContext, terms: AgreeRepoTerms, o
     return prices
 
 
-def _pay(
-    prices: Prices,
-    place: BlockContext,
-    operation: CloseOutRepos,
-    pledges: Sequence[Pledge],
-    outturns: Collection[bytes],
-    debtor: bytes,
-    left: int,
-) -> None:
-    """Pay as much of the net sum as possible now, release all pledges, and record the rest as a debt."""
-    books, money, code = prices.books, operation.money, operation.code
+def _add_income(
+    prices: Prices, operation: CloseOutRepos, repos: Sequence[RepoRow], pledges: Sequence[Pledge]
+) -> set[bytes]:
+    """Replace the prices of the collateral by its close-out values, and return the securities without a price.
+
+    Units carry the income of record dates that have not ended. Earlier income is a debt, or its pledgor has got it.
+    """
+    obtained = {each.asset: DatedPrice(prices.of(each.asset), prices.day) for each in operation.prices}
+    values = CloseOutValues(prices.books, operation.money, lambda asset: obtained.get(asset) or prices.dated(asset))
+    assets = {asset for row in repos if row.is_running for asset in row.collateral} | {each.asset for each in pledges}
+    found = {asset: values.unit_value(asset, Entitlement(prices.place.time_ms)) for asset in sorted(assets)}
+    for asset, value in found.items():
+        if value is None and operation.agreed:
+            prices.of(asset)  # It refuses, since two sides that agree can state every price.
+        prices.override(asset, value or Fraction(0))
+    return {asset for asset, value in found.items() if value is None}
+
+
+def _pay(prices: Prices, operation: CloseOutRepos, balance: _Balance) -> None:
+    """Pay as much of the net sum as possible now, release all pledges, and record the rest as debts."""
+    books, place, money, code = prices.books, prices.place, operation.money, operation.code
+    debtor, left = balance.debtor, balance.net_sum
     creditor = operation.other if debtor == operation.by else operation.by
-    if debtor == operation.by:  # This side has not defaulted, so it keeps its collateral if it can pay.
+    is_second = debtor == operation.by and any(buyer == creditor for buyer, _ in balance.in_kind)
+    if debtor == operation.by and not is_second:  # It has not defaulted, so it keeps its collateral if it can pay.
         payment = Delivery(code)
         payment.transfer(money, debtor, creditor, left)
         left = left if payment.attempt(books, place) else 0
-    release = Delivery(code)
-    for each in pledges:
+
+    def take(pledge: Pledge, units: int) -> None:
+        route = debtor, Spot(Bucket.PLEDGED, pledge.reference), creditor, FREE_SPOT
+        is_outturn = pledge.asset in balance.outturns
+        move(books, place, Movement(pledge.asset, *route, units, Cause.OWNER, code, is_outturn=is_outturn))
+
+    release, debts = Delivery(code), Counter(balance.in_kind)
+    for each in balance.pledges:
         taken = 0
-        if each.account == debtor and left > 0:
+        if each.account == debtor and left > 0 and not is_second:
             price = prices.of(each.asset)
             taken = min(each.units, ceil(left / price)) if price else 0
         if taken:
             left -= prices.worth(each.asset, taken)
-            route, is_outturn = (debtor, Spot(Bucket.PLEDGED, each.reference), creditor), each.asset in outturns
-            move(books, place, Movement(each.asset, *route, FREE_SPOT, taken, Cause.OWNER, code, is_outturn=is_outturn))
+            take(each, taken)
         release.pledge(each.asset, each.account, each.reference, taken - each.units)
+    for each in balance.pledges if left > 0 and debtor == operation.other else ():
+        if each.account == debtor and each.asset in balance.unpriced:
+            with suppress(Refused):  # Units that the creditor may not hold are released.
+                take(each, each.units)
+                release.pledge(each.asset, each.account, each.reference, each.units)
+                debts[creditor, each.asset] += each.units
     release.make(books, place)
     if left:  # Below zero it is the change for the last unit taken.
-        payer, payee = (debtor, creditor) if left > 0 else (creditor, debtor)
+        debts[debtor if left > 0 else creditor, money] += abs(left)
+    _owe(prices, operation, debts, balance.outturns)
+
+
+def _owe(
+    prices: Prices, operation: CloseOutRepos, debts: Mapping[tuple[bytes, bytes], int], outturns: Collection[bytes]
+) -> None:
+    """Record the remaining debts, given by payer and asset. Those of the closing side wait for the defaulter's."""
+    books, place, agreement = prices.books, prices.place, prices.terms.id
+    unpaid = tuple([asset for payer, asset in debts if payer == operation.other])
+    for (payer, asset), amount in debts.items():
+        payee, awaited = (operation.by, ()) if payer == operation.other else (operation.other, unpaid)
         if place.has(Gate.CONTRACT_DEBTS_SURVIVE):
-            owe(books, place, payer, payee, money, abs(left), DebtCause.REPO, prices.terms.id)
-            return
-        debt = debt_of(books, prices.terms.id, payer, payee, money)
-        put_debt(books, replace(debt, amount=min(debt.amount + abs(left), U64_MAX)), place.time_ms)
+            claim = payer, payee, asset, amount, DebtCause.REPO, agreement
+            owe(books, place, *claim, secures=awaited, is_outturn=asset != operation.money and asset in outturns)
+        else:
+            debt = debt_of(books, agreement, payer, payee, asset)
+            put_debt(books, replace(debt, amount=min(debt.amount + amount, U64_MAX)), place.time_ms)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({CloseOutRepos: CloseOutReposRule()})

@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.rule import (
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import currency_of
-from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.conditions.valuation import DatedPrice, Valuation
 from p2pledger.market.features.repo.rows import (
     AgreementRow,
     RepoRow,
@@ -68,6 +68,8 @@ class Prices:
         )
         self._haircuts = {each.asset: each.haircut for each in (*received, *terms.eligible)} if with_haircuts else {}
         self._known: dict[bytes, Fraction] = {}
+        self.missing = ""
+        """The first price that ``value`` has lacked."""
 
     def of(self, asset: bytes) -> Fraction:
         if asset not in self._known:
@@ -80,6 +82,25 @@ class Prices:
     def worth(self, asset: bytes, units: int) -> int:
         """Return the value of these units of an asset, rounded down."""
         return int(units * self.of(asset)) if units else 0
+
+    def value(self, asset: bytes, units: int) -> int:
+        """Return ``worth``, or from rules version 9 on 0 for an asset without a fresh price."""
+        try:
+            return self.worth(asset, units)
+        except Refused as refusal:
+            if not self.place.has(Gate.CLOSE_OUT_VALUES):
+                raise
+            self.missing = self.missing or refusal.rule
+            return 0
+
+    @property
+    def are_all_missing(self) -> bool:
+        """Whether ``value`` has needed prices of securities and found none, as when the publishers have stopped."""
+        return bool(self.missing) and all(currency_of(asset) for asset in self._known)
+
+    def dated(self, asset: bytes) -> DatedPrice | None:
+        """Return an asset's published price without a haircut; None if it has no fresh one."""
+        return self._valuation.dated_price_or_par(asset)
 
     def worth_of(self, row: RepoRow) -> int:
         """Return the value of all of a repo's collateral."""
@@ -137,7 +158,8 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     terms, net = prices.terms, 0
     for row in repos:
         if row.is_running:
-            owed = row.amount_due(prices.place, prices.day) - (prices.worth_of(row) if row.passes_title else 0)
+            securities = row.collateral.items() if row.passes_title else ()
+            owed = row.amount_due(prices.place, prices.day) - sum(prices.value(*each) for each in securities)
             net += owed if row.seller == terms.by else -owed
     for debt in debts_under(prices.books, terms.id):
         if rate := prices.rate_of_debt(debt.money):
@@ -151,5 +173,13 @@ def shortfall(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     debtor, missing = net_debt(prices, repos)
     for each in pledges_of(prices.books, prices.terms, repos):
         if each.account == debtor:
-            missing -= prices.worth(each.asset, each.units)
+            missing -= prices.value(each.asset, each.units)
     return debtor, max(0, missing)
+
+
+def margin_needed(prices: Prices, row: AgreementRow, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
+    """Return the debtor and its shortfall or, if no security has a price, the sum of its open calls."""
+    debtor, missing = shortfall(prices, repos)
+    if not prices.are_all_missing:
+        return debtor, missing
+    return (row.call.short[0], row.total) if row.called else (debtor, 0)

@@ -30,7 +30,7 @@ from p2pledger.market.features.repo.checks import (
 from p2pledger.market.features.repo.cover import Prices, shortfall
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.income import caught_up, current_repos
-from p2pledger.market.features.repo.legs import step, with_late_days
+from p2pledger.market.features.repo.legs import step, with_closed_days, with_late_days
 from p2pledger.market.features.repo.rows import (
     ON_TIME,
     RepoRow,
@@ -84,6 +84,7 @@ def _open_repo(
         permissions.require(books, place, account, code, asset=row.asset, amount=row.units)
     [row] = caught_up(books, place, [row])
     prices = Prices(books, place, require_agreement(books, row.agreement).terms)
+    row = with_closed_days(place, calendar_under(books, row.agreement), row, prices.day)
     return with_late_days(replace(row, noted_ms=place.time_ms), prices.day), prices
 
 

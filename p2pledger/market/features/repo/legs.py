@@ -158,9 +158,13 @@ def _starts_after_maturity(books: Books, place: BlockContext, row: RepoRow) -> b
 
 
 def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
-    """Return the repo with an outage excluded: a late side's deadline and interest do not run during it."""
+    """Return the repo with an outage excluded: a late side's deadline and interest do not run during it.
+
+    An end date that has been closed moves.
+    """
     if outage_ms(books, place, row.next_ms) and row.delay.short == (row.seller,):
         row = _skipping(row, calendar.day_of(place.time_ms) - calendar.day_of(row.next_ms))
+    row = with_closed_days(place, calendar, row, calendar.day_of(place.time_ms))
     return replace(row, delay=row.delay.after_outage(books, place, row.next_ms))
 
 
@@ -197,6 +201,16 @@ def _skipping(row: RepoRow, days: int) -> RepoRow:
     if not row.is_running or row.rate_day or days <= 0:
         return row
     return replace(row, end_day=row.end_day + days, owed_day=row.owed_day + days)
+
+
+def with_closed_days(place: BlockContext, calendar: CalendarRow, row: RepoRow, today: int) -> RepoRow:
+    """Return the repo with its end on the next business day, if its end date has come and has been closed.
+
+    The seller keeps the money meanwhile, and so owes the interest.
+    """
+    if place.has(Gate.CLOSE_OUT_VALUES) and row.is_running and 0 < row.end_day <= today and not row.delay.why:
+        return replace(row, end_day=calendar.business_day_from(row.end_day))
+    return row
 
 
 def with_late_days(row: RepoRow, today: int) -> RepoRow:

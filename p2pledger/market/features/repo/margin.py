@@ -1,8 +1,9 @@
 """Margin calls: all repos of an agreement are valued together at the settlement time of each business day.
 
-A shortfall above the threshold is called in full. Until the deadline the debtor chooses how to meet it. Then the ledger
-pledges the debtor's free money; if that is insufficient, the debtor defaults. Without a fresh price there is no call or
-default, and the publishers get a task.
+A shortfall above the threshold is called in full (``conditions/margin_calls.py``). Until the deadline the debtor
+chooses how to meet the call. Then the ledger pledges the debtor's free money; if that is insufficient, the debtor
+defaults. A security without a fresh price counts as nothing, and the publishers get a task. If no security has one,
+the open calls stand, and no other is made.
 """
 
 from __future__ import annotations
@@ -13,19 +14,25 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import (
     BlockContext,
-    Refused,
+)
+from p2pledger.market.conditions.margin_calls import (
+    credit_pledge,
+    deadline_on,
+    overdue_total,
+    restart_calls,
+    revalue_calls,
 )
 from p2pledger.market.features.contracts.lateness import is_blocked
 from p2pledger.market.features.contracts.terms import RETRY_MS
-from p2pledger.market.features.repo.cover import Prices, shortfall
-from p2pledger.market.features.repo.deadlines import delayed, retry_ms
+from p2pledger.market.features.repo.cover import Prices, margin_needed
+from p2pledger.market.features.repo.deadlines import retry_ms
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.income import actions_on, current_repos
+from p2pledger.market.features.repo.legacy_margin import replace_call
 from p2pledger.market.features.repo.legs import release_idle_margin
 from p2pledger.market.features.repo.rows import (
     ON_TIME,
     AgreementRow,
-    Delay,
     RepoRow,
     calendar_under,
     debts_under,
@@ -48,36 +55,37 @@ def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
         delivery.make(books, place)
         put_agreement(books, row if row.net_payer else replace(row.with_call(ON_TIME, 0), untold=""), 0)
         return _COST
-    row = replace(row, call=row.call.after_outage(books, place, row.next_ms))
+    row = row.after_outage(books, place)
     repos, calendar = current_repos(books, place, reference), calendar_under(books, reference)
     today = calendar.day_of(place.time_ms)
     if calendar.is_business_day(today) and (row.called or place.time_ms >= calendar.settlement_ms(today)):
-        row = _valued(books, place, row, repos)
+        update = _update_calls if place.has(Gate.MARGIN_CALLS) else replace_call
+        row = update(books, place, row, repos)
     # It wakes on closed days too: the issuer of the collateral may pay by another calendar.
     actions = [action for listed in actions_on(books, repos).values() for action in listed]
     times = [calendar.settlement_ms(today), calendar.settlement_ms(today + 1), *(each.record_ms for each in actions)]
     if row.called or row.untold:
-        times.append(retry_ms(calendar, place, row.call))
+        times += [retry_ms(calendar, place, row.call), *(call.deadline_ms for call in row.calls)]
+    if row.untold and place.has(Gate.MARGIN_CALLS):  # A price is awaited hourly, also after a default.
+        times.append(retry_ms(calendar, place, ON_TIME))
     put_agreement(books, row, min((each for each in times if each > place.time_ms), default=place.time_ms + RETRY_MS))
     return _COST + len(repos) + len(actions) + len(debts_under(books, reference))
 
 
-def _valued(books: Books, place: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
-    terms, covered = row.terms, replace(row.with_call(ON_TIME, 0), untold="")
-    try:
-        debtor, missing = shortfall(Prices(books, place, terms), repos)
-    except Refused as refusal:
-        return replace(row, untold=refusal.rule)
-    if missing <= terms.threshold:
-        return covered
-    is_excused = place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) and is_blocked(books, terms.money)
-    call = delayed(books, place, terms.id, ON_TIME if is_excused else row.call, Delay(short=(debtor,)))
-    if call.is_overdue:
+def _update_calls(books: Books, place: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
+    terms, prices = row.terms, Prices(books, place, row.terms)
+    debtor, missing = margin_needed(prices, row, repos)
+    calendar, now_ms = calendar_under(books, terms.id), place.time_ms
+    deadline_ms = deadline_on(calendar, calendar.business_days_after(prices.day, terms.grace_days), now_ms)
+    calls = revalue_calls(row.open_calls, debtor, missing, terms.threshold + 1, deadline_ms, now_ms)
+    is_excused = is_blocked(books, terms.money)
+    if (overdue := overdue_total(calls)) and not is_excused:
         delivery = Delivery()
-        delivery.pledge(terms.money, debtor, terms.id, missing)
-        failure = delivery.attempt(books, place)
-        if failure is None:
-            return covered
-        if not failure.short:  # The money is blocked for everybody: the grace period begins again.
-            call = delayed(books, place, terms.id, ON_TIME, call)
-    return covered.with_call(call, missing)
+        delivery.pledge(terms.money, debtor, terms.id, overdue)
+        if (failure := delivery.attempt(books, place)) is None:
+            calls = credit_pledge(calls, debtor, overdue)
+        else:
+            is_excused = not failure.short
+    if is_excused:  # The debtor cannot pledge money whatever it does, so the grace period begins again.
+        calls = restart_calls(calls, deadline_ms)
+    return replace(row.with_calls(calls), untold=prices.missing)

@@ -18,6 +18,7 @@ from p2pledger.engine.ledger.rule import (
 )
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.margin_calls import credit_pledge
 from p2pledger.market.conditions.valuation import is_haircut
 from p2pledger.market.features.repo.checks import (
     check_repo,
@@ -184,8 +185,9 @@ class MoveRepoMarginRule:
     who may     a side of the agreement
     signed by   by
     needs       to pledge: open business under the agreement, and its money or an eligible security that has a fresh
-                price and that the other side may hold; to withdraw: full cover afterwards, at fresh prices
-    changes     the amount moves between free and pledged; a margin call that is now met ends
+                price and that the other side may hold; to withdraw: full cover afterwards, and fresh prices of
+                the securities that it owes
+    changes     the amount moves between free and pledged; a pledge is credited to the oldest margin calls
     refuses     unknown_repo, bad_repo, not_permitted, zero_amount, ineligible, holder_limit, insufficient_free,
                 insufficient_encumbered, the guards, stale_price, margin_short
     """
@@ -207,8 +209,14 @@ class MoveRepoMarginRule:
         delivery.make(books, place)
         due_ms = revaluation_ms(books, place, row)
         if operation.withdraw:
-            debtor, missing = shortfall(prices, current_repos(books, place, terms.id))
+            repos = current_repos(books, place, terms.id)
+            debtor, missing = shortfall(prices, repos)
+            for bought in (each for each in repos if each.is_running and each.passes_title and each.buyer == account):
+                prices.worth_of(bought)  # A buyer's debt of securities must not count as nothing.
             require_covered(prices, missing if debtor == account else 0, "the margin is needed")
+        elif place.has(Gate.MARGIN_CALLS):
+            row = row.after_outage(books, place)
+            row = row.with_calls(credit_pledge(row.open_calls, account, prices.worth(asset, amount)))
         elif prices.worth(asset, amount) >= row.total and account in row.call.short:
             # The call was met as it stood. If the price has fallen since, that is a new call with its own deadline.
             row = row.with_call(ON_TIME, 0)

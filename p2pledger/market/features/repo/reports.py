@@ -16,7 +16,7 @@ from p2pledger.market.features.corporate_actions.forecast import unannounced_act
 from p2pledger.market.features.repo.cover import margin_of, pledges_of
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.indexes import LATE_REPOS, REPO_DEBTS, WAITING_AGREEMENTS
-from p2pledger.market.features.repo.legs import step, with_late_days
+from p2pledger.market.features.repo.legs import step, with_closed_days, with_late_days
 from p2pledger.market.features.repo.rows import (
     AgreementOf,
     AgreementRow,
@@ -87,7 +87,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
             row, day = with_late_days(row, today), 0
             while row.due_day:
                 day, delivery = calendar.business_day_from(max(row.due_day, today)), Delivery()
-                row = step(read.place, row, day, delivery)[-1]
+                row = step(read.place, with_closed_days(read.place, calendar, row, day), day, delivery)[-1]
                 for (asset, account), amount in delivery.owned.items():
                     if account in accounts:
                         yield CashFlow(asset, day, amount, "repo")
@@ -101,13 +101,14 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
 def _margin(
     read: Reading, calendar: CalendarRow, row: AgreementRow, last_days: list[int], accounts: set[bytes]
 ) -> Iterator[CashFlow]:
-    """Yield an open margin call, which the ledger takes in money at its deadline. Margin returns with the last repo."""
+    """Yield the margin calls, which the ledger takes in money at their deadlines. Margin returns with the last repo."""
     last_day = max(last_days) if last_days and all(last_days) else 0
-    called_day = calendar.day_of(row.call.deadline_ms)
-    if row.called and row.call.short[0] in accounts and not 0 < last_day < called_day:
-        yield CashFlow(row.terms.money, called_day, -row.total, "margin")
-        if last_day:
-            yield CashFlow(row.terms.money, last_day, row.total, "margin")
+    for call in row.open_calls:
+        called_day = calendar.day_of(call.deadline_ms)
+        if call.debtor in accounts and not 0 < last_day < called_day:
+            yield CashFlow(row.terms.money, called_day, -call.amount, "margin")
+            if last_day:
+                yield CashFlow(row.terms.money, last_day, call.amount, "margin")
     for pledge in margin_of(read.books, row.terms) if last_day else ():
         if pledge.account in accounts:
             yield CashFlow(pledge.asset, last_day, pledge.units, "margin")

@@ -19,9 +19,10 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.corporate_actions import open_actions_of, require_action
 from p2pledger.market.conditions.limits import count_usage
+from p2pledger.market.conditions.margin_calls import Calls, MarginCall, postpone_calls, total_of
 from p2pledger.market.conditions.retired import is_retired, missing
 from p2pledger.market.conditions.trades import TradeLeg, sale_legs
-from p2pledger.market.features.contracts.lateness import outage_ms
+from p2pledger.market.features.contracts.lateness import lost_by_calls_ms, outage_ms
 from p2pledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.stop import CURE_MS, resumed_ms
@@ -121,7 +122,8 @@ ON_TIME: Final = Delay()
 class AgreementRow(PartRow):
     """A master agreement, keyed by its identifier.
 
-    ``called`` is the amount of the open margin ``call``. ``untold`` names the price that the last valuation lacked.
+    ``called`` is the sum of the open margin calls, and ``call`` has the debtor and the deadline of the oldest.
+    ``untold`` names a price that the last valuation lacked.
     After a close-out ``net_payer`` owed ``net_sum``, before any collateral was applied.
     """
 
@@ -142,6 +144,7 @@ class AgreementRow(PartRow):
     """Outturns of eligible securities. They count as collateral, but are not eligible for new business."""
     needs_currency: Annotated[bool, since(7)] = False
     """Whether it was agreed when prices had currencies (``Valuation.needs_currency``)."""
+    calls: Annotated[tuple[MarginCall, ...], since(9)] = ()
 
     @property
     def total(self) -> int:
@@ -150,7 +153,29 @@ class AgreementRow(PartRow):
 
     def with_call(self, call: Delay, total: int) -> AgreementRow:
         called, excess = split(total)
-        return replace(self, call=call, called=called, excess=excess)
+        return replace(self, call=call, called=called, excess=excess, calls=())
+
+    @property
+    def open_calls(self) -> Calls:
+        """The open margin calls. Up to rules version 8 there is at most one, which ``calls`` does not list."""
+        if self.calls or not self.called:
+            return self.calls
+        return (
+            MarginCall(self.call.short[0], b"", self.call.deadline_ms, self.call.is_overdue).with_amount(self.total),
+        )
+
+    def with_calls(self, calls: Calls) -> AgreementRow:
+        oldest = Delay("", (calls[0].debtor,), calls[0].deadline_ms, calls[0].is_overdue) if calls else ON_TIME
+        return replace(self.with_call(oldest, total_of(calls)), calls=calls)
+
+    def after_outage(self, books: Books, place: BlockContext) -> AgreementRow:
+        """Return the agreement with its deadlines postponed by any outage since its valuation was due."""
+        if not place.has(Gate.MARGIN_CALLS) or not self.called:
+            return replace(self, call=self.call.after_outage(books, place, self.next_ms))
+        calls, calendar = self.open_calls, require_calendar(books, self.terms.calendar)
+        return self.with_calls(
+            postpone_calls(calls, calendar, lost_by_calls_ms(books, place, calls, self.next_ms), place.time_ms)
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -466,8 +491,7 @@ def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int
         books.put(RepoUnder, RepoUnder.key(row.agreement, row.id), RepoUnder() if row.is_open else None)
     if agreement.open_count + opened > MOST_OPEN:
         raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
-    call = agreement.call.after_outage(books, place, agreement.next_ms)
-    agreement = replace(agreement, open_count=agreement.open_count + opened, call=call)
+    agreement = replace(agreement.after_outage(books, place), open_count=agreement.open_count + opened)
     put_agreement(books, agreement, revaluation_ms(books, place, agreement))
 
 

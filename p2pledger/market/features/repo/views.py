@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from p2pledger.market.conditions.corporate_actions import (
     require_action,
 )
+from p2pledger.market.conditions.margin_calls import MarginCall
 from p2pledger.market.features.contracts.views import untold_text
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, obligation_id
 from p2pledger.market.features.repo.cover import margin_of
@@ -203,15 +204,20 @@ def _debt_text(read: Reading, row: DebtRow) -> str:
     return f"{owes}; {_late_text(read, row.delay)}" if row.delay.why else owes
 
 
-def _call_text(read: Reading, row: AgreementRow) -> str:
+def _delay_of(call: MarginCall) -> Delay:
+    return Delay("", (call.debtor,), call.deadline_ms, call.is_overdue)
+
+
+def _call_text(read: Reading, row: AgreementRow, call: MarginCall) -> str:
     sides = f"{read.called(row.terms.by)} and {read.called(row.terms.other)}"
-    return f"margin call of {_amount(read, row.terms.money, row.total)} between {sides}; {_late_text(read, row.call)}"
+    amount = _amount(read, row.terms.money, call.amount)
+    return f"margin call of {amount} between {sides}; {_late_text(read, _delay_of(call))}"
 
 
 def _agreement_text(read: Reading, row: AgreementRow) -> str:
     if row.net_payer:
         return f"closed out: {read.called(row.net_payer)} owed {_amount(read, row.terms.money, row.total)} net"
-    texts = [_call_text(read, row)] if row.called else []
+    texts = [_call_text(read, row, call) for call in row.open_calls]
     if row.untold:
         texts.append(untold_text(read, row.terms.publishers, row.untold, row.next_ms))
     return "; ".join(texts) or "no margin is called"
@@ -246,8 +252,9 @@ def _tasks(read: Reading, item: DueItem) -> Iterator[TaskLine]:
     else:
         agreement = require_agreement(books, reference)
         terms = agreement.terms
-        if agreement.called:
-            yield from late(agreement.call, (terms.by, terms.other), "move_repo_margin", _call_text(read, agreement))
+        for call in agreement.open_calls:
+            text = _call_text(read, agreement, call)
+            yield from late(_delay_of(call), (terms.by, terms.other), "move_repo_margin", text)
         for publisher in terms.publishers if agreement.untold else ():
             text = untold_text(read, terms.publishers, agreement.untold, item.time_ms)
             # The identifier of an agreement would tell a publisher who its sides are.

@@ -216,7 +216,7 @@ def test_an_unmet_margin_call_leaves_the_uncovered_value_owed() -> None:
     pledge(world, identifier, "bob", BOND, 10)
     emptied(world, "bob")
     margin.publish(world, 1, "75")
-    live(world, TODAY + 3)
+    live(world, TODAY + 4)
     assert debts(world) == {("bob", CASH): 5_500}
 
 
@@ -339,9 +339,9 @@ def test_an_outage_postpones_the_default_on_a_margin_call() -> None:
     margin.publish(world, 1, "75")
     live(world, TODAY + 1)
     world.wait_until(at(TODAY + 5))
-    live(world, TODAY + 6)
-    assert not row_of(world, identifier).ended_ms
     live(world, TODAY + 7)
+    assert not row_of(world, identifier).ended_ms
+    live(world, TODAY + 8)
     assert row_of(world, identifier).status is ContractStatus.DEFAULTED
 
 
@@ -430,7 +430,8 @@ def test_income_beyond_64_bits_is_owed_in_full() -> None:
     repos.until(world, 1)
     [debt] = repos.agreement(world).debts
     assert f"owes alice {amount_text(3 * units, 2)} CNY@ICBC as income of {amount_text(3 * units, 0)} " in debt.next
-    assert f"margin call of {amount_text(6 * units - 3, 2)} " in repos.agreement(world).next
+    for amount in (3 * units - 3, 3 * units):  # For the bonds on Monday, and for their income on Tuesday.
+        assert f"margin call of {amount_text(amount, 2)} " in repos.agreement(world).next
 
 
 def test_a_rate_change_agreed_under_version_4_keeps_interest_beyond_64_bits() -> None:

@@ -58,7 +58,8 @@ def test_a_call_is_a_task_and_securities_meet_it_less_their_haircut() -> None:
     world, identifier = margined()
     publish(world, 1, "900")
     live(world, TODAY + 1)
-    assert tasks(world, "bob") == ["margin call: bob has to cover 900.00 CNY@ICBC more, or defaults on 2026-03-05"]
+    text = "margin call: bob has to cover 900.00 CNY@ICBC more, or defaults at 2026-03-05T23:59:59.999Z"
+    assert tasks(world, "bob") == [text]
     world.do(SecureContract(identifier, BOB, BOND, 400), "bob")
     live(world, TODAY + 5)
     assert (tasks(world, "bob"), pledged(world)) == ([], (0, 18_000))
@@ -73,7 +74,7 @@ def test_who_does_not_meet_a_call_is_closed_out_and_keeps_the_surplus() -> None:
     publish(world, 2, "1901")
     live(world, TODAY + 3)
     assert changes(world, before) == {}
-    live(world, TODAY + 4)
+    live(world, TODAY + 5)
     assert row_of(world, identifier).status is ContractStatus.DEFAULTED
     # The last bond is worth 1.00 more than the rest of the debt, and that change comes back.
     moved = {("alice", "cash"): 900, ("bob", "cash"): -900, ("alice", "bond"): 946, ("bob", "bond"): -946}

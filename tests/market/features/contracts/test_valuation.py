@@ -350,6 +350,7 @@ def test_unpaid_income_in_another_currency_is_netted_in_a_repo_close_out():
     repos.spend(world, "bob", BOND)
     fund(world, announced(world, money=USD))
     repos.until(world, 4)
+    repos.publish(world, 4, "0.01")
     world.do(CloseOutRepos(ALICE, BOB, CASH), "alice")
     repos.until(world, 5)
     assert world.free("alice", CASH) - 50_000 == 100 + 7 * 1_500, "her bonds, and their income"

@@ -40,8 +40,8 @@ def is_novated(world: World, identifier: bytes) -> bool:
 
 @pytest.mark.quick_cases("1300-True-short", "1301-False-held")
 @pytest.mark.parametrize("path", ["short", "held", "default"])
-@pytest.mark.parametrize(("price", "fits"), [(1_300, True), (1_301, False), (999, False)])
-def test_a_trade_is_novated_only_within_the_caps_of_both_sides(path: str, price: int, fits: bool) -> None:
+@pytest.mark.parametrize(("price", "fits"), [(1_300, True), (1_301, False), (700, True), (699, False)])
+def test_a_trade_is_novated_only_within_the_cap_of_the_failing_member(path: str, price: int, fits: bool) -> None:
     world = cleared()
     bought = trade(world, "alice", "bob", 10, price)
     if path == "held":

@@ -200,7 +200,7 @@ def test_a_substitution_that_leaves_a_call_open_is_refused(world: World) -> None
     assert (world.free("alice", BOND), world.holding("alice", SHARE).locked, tasks(world, "alice")) == (1_000, 57, [])
 
 
-def test_a_stale_price_is_refused_and_puts_nobody_in_default(world: World) -> None:
+def test_a_stale_price_admits_no_new_business_and_excuses_no_call(world: World) -> None:
     world.do(replace(TERMS, greatest_age=0), *BOTH)
     identifier = called(world)
     spend(world)
@@ -210,7 +210,7 @@ def test_a_stale_price_is_refused_and_puts_nobody_in_default(world: World) -> No
         world.refuse("stale_price", operation, *BOTH, rule="DE0005140008@CSDC of 2026-03-05")
     publish(world, 3, "0.8", by="bob")
     until(world, 3, 15)
-    assert (tasks(world, "auditor"), tasks(world, "bob")) == (["publish_price"], ["wait"])
+    assert (tasks(world, "auditor"), tasks(world, "bob")) == (["publish_price"], ["close_out_repos"])
     publish(world, 3, "0.8", by="sse")
     until(world, 3, 16)
     assert (tasks(world, "auditor"), tasks(world, "bob")) == ([], ["close_out_repos"])

@@ -9,10 +9,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow, Owed
 from p2pledger.market.features.obligations.rows import DebtCause
 from p2pledger.primitives.names import asset_id, asset_text
-from tests.market.walk.books.prices import price_of
+from tests.market.walk.books.prices import close_out_price, price_of
 from tests.market.walk.books.records import Task, published
 from tests.market.walk.books.schedules import MAX_SHIFT_DAYS
 
@@ -31,6 +32,12 @@ def check_close_out(
     margin, is_forward = books.row(MarginRow, MarginRow.key(task.reference)), deal.terms.contractType == "FXOUT"
     money = margin.terms.money if margin else asset_id(deal.terms.currency2 if is_forward else deal.terms.currency)
     price, owed = partial(price_of, books, agreed, money, today), Counter()
+    late_price = price
+    if task.rules_version >= 9:
+        price = partial(close_out_price, books, agreed, money, today, since_ms=task.time_ms)
+        due_day = task.after.row(ContractRow, ContractRow.key(task.reference)).owed_at // 86_400
+        due_ms = require_calendar(books, deal.terms.calendar.removeprefix("NC")).settlement_ms(due_day)
+        late_price = partial(price, since_ms=due_ms)
     for row, change in task.debts:
         if row.reference == task.reference and row.cause in (DebtCause.CONTRACT, DebtCause.COLLATERAL):
             owed[row.asset] += change if row.creditor == agreed.by else -change
@@ -52,7 +59,7 @@ def check_close_out(
             yield "a forward without a price left an obligation"
         return
     else:
-        ranges = list(_forward_losses(task, deal, price, short, today))
+        ranges = list(_forward_losses(task, deal, late_price, short, today))
     got = Counter(paid)
     got.update(owed)
     if unpriced := [asset_text(asset) for asset, units in got.items() if units and price(asset) is None]:

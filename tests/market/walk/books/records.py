@@ -142,11 +142,11 @@ def published(books: Books, trust: Any, code: str, day: int, asset: bytes = b"")
         rows = [row for _, row in books.rows(PublishedValue, PublishedValue.prefix(publisher)) if row.name == code]
         if fresh := [(row.day, row.value) for row in rows if day - trust.greatest_age <= row.day <= day]:
             value_day, value = max(fresh)
-            return _in_present_units(books, asset, value_day, Fraction(value)) if asset else Fraction(value)
+            return in_present_units(books, asset, value_day, Fraction(value)) if asset else Fraction(value)
     return None
 
 
-def _in_present_units(books: Books, asset: bytes, day: int, price: Fraction) -> Fraction | None:
+def in_present_units(books: Books, asset: bytes, day: int, price: Fraction) -> Fraction | None:
     """A split divides an older price, and a partial call keeps it. Any other reorganisation makes it void."""
     for _, row in books.rows(Reorganised, Reorganised.prefix(asset)):
         if row.terms.record_day >= day and row.terms.kind is not ReorganisationKind.PARTIAL_CALL:

@@ -23,7 +23,7 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, RepoKind, agreement_id
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import DAY_MS, HOUR_MS
-from tests.market.walk.books.prices import price_of
+from tests.market.walk.books.prices import close_out_price, price_of
 from tests.market.walk.books.records import Task, is_quarantined, may_lack, name, scale
 
 Price = Callable[[bytes], Fraction | None]
@@ -94,13 +94,14 @@ class Repos:
     def _call(self, task: Task) -> Iterator[str]:
         was, now = (books.row(AgreementRow, AgreementRow.key(task.reference)) for books in (task.before, task.after))
         terms, today = now.terms, task.time_ms // DAY_MS
-        if now.untold or now.net_payer:
+        has_calls = task.rules_version >= 9
+        if (now.untold and not has_calls) or now.net_payer:
             return
         haircuts = {each.asset: Fraction(each.haircut - NO_RATE, BILLION) for each in (*now.received, *terms.eligible)}
         published = partial(price_of, task.after, terms, terms.money, today)
 
         def price(asset: bytes) -> Fraction:
-            return published(asset) * (1 - haircuts.get(asset, 0))
+            return (published(asset) or 0) * (1 - haircuts.get(asset, 0))
 
         repos = _running(task.after, terms.id)
         debtor, missing = _net_debt(task.after, terms, repos, today, price)
@@ -115,9 +116,19 @@ class Repos:
                     if (row.seller, row.pledged_under, row.passes_title) == spot
                 ]
                 missing -= sum(floor(units * price(key[:16])) for units in (*parts, pledge.amount - sum(parts)))
+        securities = {asset for row in repos for asset in row.collateral} | {
+            key[:16] for key, _ in task.after.rows(Encumbrance) if key[48:] in references and key[16:48] == debtor
+        }
+        if now.untold and not any(published(each) is not None for each in securities - {terms.money}):
+            if now.called > was.called:
+                yield "margin was called although no security has a price"
+            return
         wanted = (missing, (debtor,)) if missing > terms.threshold else (0, ())
         self.counts["margin calls of repos"] += bool(now.called)
-        if (called := _exact(now.called, now.excess), now.call.short) != wanted:
+        called = _exact(now.called, now.excess)
+        if has_calls and was.called and now.call.short == was.call.short == (debtor,):
+            yield from _standing_calls(was, now, missing)
+        elif (called, now.call.short) != wanted and not (has_calls and task.movements):
             yield f"a margin call is {called}, and {name(debtor)} lacks {missing}"
         if now.call.is_overdue and not was.call.is_overdue:
             yield from self._blame(task, terms.id, was.call, now.call, {(debtor, terms.money): missing})
@@ -139,17 +150,46 @@ class Repos:
         obtained = {each.asset: Fraction(each.price) * scale(books, each.asset, act.money) for each in act.prices}
 
         def price(asset: bytes) -> Fraction | None:
-            return obtained[asset] if asset in obtained else price_of(books, terms, act.money, today, asset)
+            found = obtained[asset] if asset in obtained else price_of(books, terms, act.money, today, asset)
+            if task.rules_version >= 9:
+                return close_out_price(books, terms, act.money, today, asset, task.time_ms, obtained.get(asset)) or 0
+            return found
 
         debtor, due = _net_debt(books, terms, repos, today, price, is_close_out=True)
         signs = {side: 1 if side == debtor else -1 for side in (act.by, act.other)}
         passed = [each for each in task.movements if {each.source, each.target} == signs.keys()]
         got = sum(signs[each.source] * floor(each.amount * price(each.asset)) for each in passed)
-        got += sum(signs[row.debtor] * change for row, change in task.debts if row.cause is DebtCause.REPO)
+        debts = [(row, change) for row, change in task.debts if row.cause is DebtCause.REPO]
+        got += sum(signs[row.debtor] * change for row, change in debts if row.asset == act.money)
+        # Securities without a price end up with their owner, or are owed back.
+        lent = Counter()
+        for row in (each for each in repos if each.passes_title):
+            lent.update({asset: -signs[row.buyer] * units for asset, units in row.collateral.items()})
+        for each in passed:
+            lent[each.asset] += signs[each.source] * each.amount
+        for row, change in debts:
+            lent[row.asset] += signs[row.debtor] * change
+        if any(
+            units and price_of(books, terms, act.money, today, x) is None
+            for x, units in lent.items()
+            if x not in obtained
+        ):
+            yield "securities without a price passed for good in a close-out of repos"
         self.counts["close-outs of repos"] += bool(due)
         self.counts["close-outs of repos after a default"] += bool(due) and not act.agreed
         if got != due:
             yield f"{name(debtor)} paid or owes {got} after a close-out of repos, instead of {due}"
+
+
+def _standing_calls(was: AgreementRow, now: AgreementRow, missing: int) -> Iterator[str]:
+    """Calls never exceed the shortfall, leave at most the threshold uncalled, and are not raised or brought forward."""
+    called = _exact(now.called, now.excess)
+    if not 0 <= missing - called <= now.terms.threshold:
+        yield f"margin calls sum to {called}, and the debtor lacks {missing}"
+    if now.call.deadline_ms < was.call.deadline_ms:
+        yield "the deadline of a margin call was brought forward"
+    if sum(call.amount for call in now.calls if call.is_overdue) > _exact(was.called, was.excess):
+        yield "a new margin call is overdue"
 
 
 def _exact(field: int, excess: bytes) -> int:

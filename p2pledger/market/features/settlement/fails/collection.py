@@ -159,7 +159,12 @@ def _debit(
             books.roll_back_to(mark)
             continue
         debited += amount
-        books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))
-        if penalty.paid + amount == penalty.amount:
-            books.put(Debt, key, None)
+        note_payment(books, key, debt, penalty, amount)
     return replace(mandate, day=today, debited=debited), True
+
+
+def note_payment(books: Books, key: bytes, debt: Debt, penalty: Penalty, amount: int) -> None:
+    """Record a payment of a penalty, and unlist the penalty if it is paid in full."""
+    books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))
+    if penalty.paid + amount == penalty.amount:
+        books.put(Debt, key, None)
