@@ -364,6 +364,10 @@ that was refused for its keys or its fee can still settle later. A name that is 
 operation that refers to a record, may take further reads. Concurrent calls share all these requests, and
 `each_of` reads each name, book and key once.
 
+Under rules version 9, concurrent instructions and trades of the same keys also
+[share their signatures](protocol/transactions.md#bundles), up to 32 at a time. That makes each transaction up to 162
+bytes longer. A key that is external, or overrides `sign_transaction`, still signs each one.
+
 Calls take the least CPU time with whole names or identifiers, books as `SYMBOL@VENUE`, and lists and records as Python
 lists and dicts. `python benchmarks/bench_library.py --rows cpu` measures it.
 
