@@ -41,6 +41,17 @@ def test_flush_works_from_threads_and_loops(nodes):
         assert subscription.receive(timeout_s=0).data == b"x"
 
 
+def test_tasks_publish_in_the_order_in_which_they_began(nodes):
+    origin, receiver = nodes
+    subscription, messages = receiver.subscribe("t"), [b"%d" % number for number in range(300)]
+
+    async def publish():
+        await asyncio.gather(*(origin.aio.publish("t", data) for data in messages))
+
+    asyncio.run(publish())
+    assert [subscription.receive(timeout_s=10).data for _ in messages] == messages
+
+
 def test_waits_time_out(nodes):
     with pytest.raises(TimeoutError):
         nodes[0].subscribe("t").receive(timeout_s=0.01)

@@ -44,6 +44,7 @@ class Node:
         self._host = host
         self._key = key
         self._next_yield_s = 0.0
+        self._publishing = anyio.Lock()
 
     @property
     def address(self) -> str:
@@ -128,22 +129,24 @@ class Node:
 
     async def publish(self, topic: str, data: bytes) -> None:
         """Send a message to the topic's subscribers on all other nodes. It returns once the message is queued, and
-        waits while a peer's queue is full. A cancelled call publishes nothing. Raises InvalidInput ``too_large``
-        above ``MAX_MESSAGE_BYTES``.
+        waits while a peer's queue is full. Concurrent calls publish in the order in which they began. A cancelled call
+        publishes nothing. Raises InvalidInput ``too_large`` above ``MAX_MESSAGE_BYTES``.
         """
         topic = _validate_topic(topic)
         if type(data) is not bytes or len(data) > MAX_MESSAGE_BYTES:
             data = _validate_data(data)
         self._driver.check_loop()
         mesh = self._mesh
-        if not mesh.queued_bytes:
-            await anyio.lowlevel.checkpoint_if_cancelled()
-        elif monotonic() > self._next_yield_s:
-            await anyio.lowlevel.checkpoint()
-            self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
-        if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
-            self._driver.wake_transport()
-            await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
+        await anyio.lowlevel.checkpoint_if_cancelled()
+        must_wait = mesh.queued_bytes >= _MAX_QUEUED_BYTES or (mesh.queued_bytes and monotonic() > self._next_yield_s)
+        if must_wait or self._publishing.locked():
+            async with self._publishing:  # Trio wakes tasks in a random order, but a lock serves them in turn.
+                if mesh.queued_bytes and monotonic() > self._next_yield_s:
+                    await anyio.lowlevel.checkpoint()
+                    self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
+                if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
+                    self._driver.wake_transport()
+                    await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
         self._driver.check_open()
         if not mesh.queued_bytes:
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S

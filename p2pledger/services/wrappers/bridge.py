@@ -3,6 +3,9 @@
 A caller queues its call and wakes the Trio thread, but never waits for that thread to take it. Waking a thread costs
 more than most calls, so all asyncio calls of one loop iteration share a wake-up, and so do their results.
 
+Calls start in the order in which they were made. Trio runs new tasks in a random order, so a task gets its call only
+when it begins to run.
+
 Whoever removes a call from the queue owns it: the Trio thread to start it, the caller to withdraw it. That step is
 atomic, so there is no lock that an interrupt or a fork could leave held.
 
@@ -18,11 +21,12 @@ import os
 import queue
 import sys
 import threading
-from collections.abc import Awaitable, Callable
+import types
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from concurrent.futures import Future
-from contextlib import ExitStack, suppress
-from contextvars import copy_context
-from functools import partial
+from contextlib import ExitStack, closing, suppress
+from contextvars import Context, copy_context
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -78,6 +82,8 @@ class Bridge:
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery, self._token = nursery, trio.lowlevel.current_trio_token()
         self._queued: dict[_Call[Any], bool] = {}
+        self._starting: deque[_Call[Any]] = deque()
+        """The calls for which a task has been created, but has not begun."""
         self._waking_loops: set[asyncio.AbstractEventLoop] = set()
         self._ended: dict[asyncio.AbstractEventLoop, list[_Call[Any]]] = {}
         self._is_closed = False
@@ -187,7 +193,13 @@ class Bridge:
     def _start_tasks(self) -> None:
         for call in self._queued.copy():
             if self._queued.pop(call, False):
-                call.context.run(partial(self._nursery.start_soon, self._run, call, name="call"))
+                self._starting.append(call)
+                self._nursery.start_soon(self._run_next, name="call")
+
+    async def _run_next(self) -> None:
+        call = self._starting.popleft()
+        trio.lowlevel.current_task().context = call.context
+        await _begin_in(call.context, self._run(call))
 
     async def _run(self, call: _Call[Any]) -> None:
         try:
@@ -209,6 +221,15 @@ class Bridge:
             await trio.lowlevel.cancel_shielded_checkpoint()
             with suppress(RuntimeError):  # The loop is closed.
                 call.loop.call_soon_threadsafe(_notify_all, self._ended.pop(call.loop))
+
+
+@types.coroutine
+def _begin_in(context: Context, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+    """Await a coroutine, with its first step in ``context``. A task's new context applies only from its next step."""
+    with closing(coroutine), suppress(StopIteration):
+        request = context.run(coroutine.send, None)
+        while True:
+            request = coroutine.send((yield request))
 
 
 def _notify_all(calls: list[_Call[Any]]) -> None:
