@@ -291,7 +291,7 @@ class Feed:
         elif is_continued:  # The fault may be that of an earlier node.
             await self._fetch(node, timeout_s)
         else:
-            raise self._history_mismatch_error(download.pruned_below if download.position < row.count else 0)
+            raise self.history_mismatch_error(download.pruned_below if download.position < row.count else 0)
 
     async def _download_pages(self, node: Client, download: _Download, timeout_s: float) -> None:
         """Fetch the remaining pages. While they span equally many blocks, several are requested at once."""
@@ -337,7 +337,7 @@ class Feed:
                 self.known_count = row.count
             await trio.sleep(_PAUSE_S)
         if cursor.opened_height not in (0, row.opened_height):
-            raise self._history_mismatch_error(0)
+            raise self.history_mismatch_error()
         self.known_count = max(self.known_count, row.count)
         if is_current:
             self.current_at_s = time.monotonic()
@@ -360,7 +360,7 @@ class Feed:
         )
         download.next_cursor, download.has_ended = following, not has_more
 
-    def _history_mismatch_error(self, first_height: int) -> ReplicaStopped:
+    def history_mismatch_error(self, first_height: int = 0) -> ReplicaStopped:
         where, position = f"channel {self._channel}", self._cursor.position
         if first_height:
             return EntriesPruned(

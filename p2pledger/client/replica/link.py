@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +21,7 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.client.replica.feed import MAX_LAG_S, Feed
+from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
@@ -96,6 +99,7 @@ class LedgerLink:
         self.owner = self.author = b""
         self.witnesses: frozenset[bytes] | None = None
         self._keypairs: list[Keypair] = []
+        self._times_restored = self._client.times_restored
 
     async def resolve(self, owner: str, by: str, witnesses: Sequence[str] | None) -> None:
         self.owner = await resolve_verified_account(self._client, self._light_client, owner)
@@ -113,6 +117,18 @@ class LedgerLink:
 
     def feed(self, cursor: Cursor) -> Feed:
         return Feed(self._client, self._light_client, self.owner, self._channel, cursor, self._trusted_node_key)
+
+    def was_restored_below(self, height: int) -> bool:
+        """Return whether this program has restored the cluster to a lower height, since the last call."""
+        heights = self._client._restored_heights[self._times_restored :]
+        self._times_restored += len(heights)
+        return any(each < height for each in heights)
+
+    async def fetch_head(self) -> tuple[int, bytes]:
+        """Return the channel's count of entries and running hash, on a node's word. (0, b"") if it is gone."""
+        answer = await read_with_retry([self._client], partial(self._client.channels, self.owner), inf)
+        lines = [line for line in answer.statement.lines if line.channel == self._channel]
+        return (lines[0].entries, lines[0].running_hash) if lines else (0, b"")
 
     async def _find_keys(self) -> None:
         _, self._keypairs = await self._ledger.signing([], payer=self.author.hex())

@@ -261,7 +261,10 @@ class Replica(Generic[MachineT]):
                 with self._cancel_on_stop():
                     transfers.append(await self._bridge(partial(self._link.transfer_of, pay)))
                 self._require_running()
-            result = self._state.result_of(self._link.author, header) or await self._append(header, data, transfers)
+            if result := self._state.result_of(self._link.author, header):
+                await self._confirm_history()
+            else:
+                result = await self._append(header, data, transfers)
         if result is None:
             raise InvalidInput(
                 f"{once!r} was used for an earlier payment, so this call has paid nothing",
@@ -331,7 +334,20 @@ class Replica(Generic[MachineT]):
             self._stop(error)
             raise
 
+    async def _confirm_history(self) -> None:
+        """Make sure that the ledger still has the entries that this replica has applied. A restore can undo them."""
+        cursor, head = self._state.cursor, (0, b"")
+        with self._cancel_on_stop():
+            head = await self._bridge(self._link.fetch_head)
+        if head[0] > self.position:
+            await self._wait_until(lambda: self.position >= head[0])
+        elif head not in [(each.position, each.running_hash) for each in (cursor, self._state.cursor)]:
+            await self._append(BARRIER_TAG + os.urandom(16), b"", ())  # The feed delivers it, or stops the replica.
+        self._require_running()
+
     def _require_running(self) -> None:
+        if self._link.was_restored_below(self._state.cursor.height):
+            self._stop(self._feed.history_mismatch_error())
         if self._failure is not None:
             raise self._failure.with_traceback(self._failure_traceback)  # Otherwise it grows with each call.
 

@@ -126,6 +126,7 @@ class Connection:
         """
         self.trusted_header: Header | None = None
         """The block that the institution's invitation has pinned, for light clients and replicas."""
+        self._restored_heights: list[int] = []
         self.times_restored = 0
         """How often the network was restored to an earlier state. Each time invalidates cached data."""
         self.times_lost = 0
@@ -330,6 +331,7 @@ class Connection:
     async def roll_back(self, height: int) -> None:
         """Reset the client after the network was restored to this height, abandoning its pending transactions."""
         self.times_restored += 1
+        self._restored_heights.append(height)
         self._submission_session = None
         self.seen_height = min(self.seen_height, height)
         if self._first_height is not None:

@@ -342,6 +342,25 @@ async def test_a_restore_stops_only_the_replicas_whose_entries_it_undoes(tmp_pat
 
 
 @pytest.mark.slow
+async def test_a_remembered_result_does_not_outrank_a_restored_ledger():
+    names = {"owner": "broker-1", "channel": "kiosk"}
+    async with p2pledger.Cluster(1, processes=False) as cluster:
+        ledger, price = await cluster.ledger("broker-2"), Payment("broker-1", CASH, "1.00")
+        (await ledger.market.open_channel(**names, writers=["broker-2"])).check()
+        before = await cluster.snapshot()
+
+        async def buy_twice():
+            async with replicate(ledger, Journal(), **names, by="broker-2") as replica:
+                await replica.submit(b"", pay=price, once="sale")
+                await cluster.restore(before)
+                await replica.submit(b"", pay=price, once="sale", timeout_s=15)
+
+        with pytest.raises(ReplicaStopped) as raised:
+            await buy_twice()
+    assert raised.value.code == "other_history"
+
+
+@pytest.mark.slow
 async def test_replicas_continue_after_a_restore_has_undone_a_change_of_validators(tmp_path, monkeypatch):
     monkeypatch.setattr(feed, "MAX_LAG_S", -1.0)
     async with p2pledger.Cluster(1, processes=False, opening=False, overrides=SHORT_EPOCHS) as cluster:
