@@ -13,6 +13,7 @@ from p2pledger.engine import application as _application
 if TYPE_CHECKING:
     import p2pledger.core as core
     from p2pledger.client.access.connecting import connect
+    from p2pledger.client.access.consortium import MemberPlan
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.client.api.approvals import ApprovalRequest
     from p2pledger.client.api.bulk import PartlyDone
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from p2pledger.engine.signers.hardware import Pkcs11Token
     from p2pledger.market.proofs.record_proof import check_record
     from p2pledger.primitives.chain.genesis import Genesis
+    from p2pledger.primitives.chain.parameters import Parameters
     from p2pledger.primitives.chain.transactions import (
         Define,
         Issue,
@@ -92,6 +94,7 @@ __all__ = [
     "LightClient",
     "LinkedLedgers",
     "Lock",
+    "MemberPlan",
     "Moved",
     "Node",
     "NodeFailed",
@@ -101,6 +104,7 @@ __all__ = [
     "Open",
     "Outcome",
     "P2PLedgerError",
+    "Parameters",
     "PartlyDone",
     "PeerFault",
     "Pkcs11Token",
@@ -162,6 +166,8 @@ _HOMES = {
     "LightClient": "p2pledger.client.light.client",
     "LinkedLedgers": "p2pledger.services.relay.linked",
     "Lock": _TRANSACTIONS,
+    "MemberPlan": "p2pledger.client.access.consortium",
+    "Parameters": "p2pledger.primitives.chain.parameters",
     "Moved": "p2pledger.client.api.events",
     "Node": "p2pledger.cluster.embedded",
     "run_node": "p2pledger.cluster.embedded",

@@ -55,6 +55,7 @@ if TYPE_CHECKING:  # These are imported on first use, so that a client loads no 
     from p2pledger.client.replica.link import Payment
     from p2pledger.client.replica.state import Disagreement, StateMachine
     from p2pledger.cluster import embedded, local  # noqa: F401
+    from p2pledger.engine.directory.applications import Applications
     from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
     from p2pledger.services.relay.options import ClusterOptions
 
@@ -374,13 +375,18 @@ else:
 
 
 def run_node(
-    directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0
+    directory: str | Path,
+    *,
+    member: str = "",
+    outbox: str | Path = "",
+    ready_within_s: float = 60.0,
+    application: Applications = None,
 ) -> AbstractAsyncContextManager[Node]:
     """``p2pledger.run_node`` for ``async with`` in asyncio, with the same arguments."""
     from p2pledger.cluster import embedded, hosted_node
 
     require_real_threads()
-    host = partial(hosted_node.HostedNode, directory, member, outbox, ready_within_s)
+    host = partial(hosted_node.HostedNode, directory, member, outbox, ready_within_s, application)
     return embedded.run_in_asyncio(host, sync.Ledger.opened, Ledger)
 
 

@@ -13,18 +13,22 @@ connect by its directory:
 
 ``p2pledger_linked`` gives two linked networks with a relayer, as a ``p2pledger.sync.LinkedClusters``.
 
+``p2pledger_sandbox`` gives a ``Sandbox`` of the options' ``application``, which checks that it is deterministic.
+
 Override the session fixture ``p2pledger_options`` to pass other arguments to ``p2pledger.Cluster``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
     from p2pledger.cluster.snapshots import Snapshot
+    from p2pledger.lab.sandbox import Sandbox
     from p2pledger.sync import Cluster, LinkedClusters
 
 __all__ = ["p2pledger_cluster", "p2pledger_linked", "p2pledger_options"]
@@ -51,6 +55,23 @@ def p2pledger_cluster(_opened_cluster: tuple[Cluster, Snapshot]) -> Cluster:
     cluster, opened = _opened_cluster
     cluster.restore(opened)
     return cluster
+
+
+@pytest.fixture
+def p2pledger_sandbox(p2pledger_options: Mapping[str, Any]) -> Iterator[Sandbox]:
+    """Provide a new sandbox with the options' application, members and holdings. A second process checks each block."""
+    from p2pledger.lab.sandbox import Sandbox
+
+    if not p2pledger_options.get("application"):
+        pytest.fail("p2pledger_sandbox needs an 'application' in the fixture p2pledger_options", pytrace=False)
+    members = [getattr(each, "name", each) for each in p2pledger_options.get("members") or ("alice", "bob")]
+    shared = {
+        name: p2pledger_options[name]
+        for name in ("application", "callers", "holdings", "overrides")
+        if name in p2pledger_options
+    }
+    with closing(Sandbox(members, check_determinism=True, **shared)) as sandbox:
+        yield sandbox
 
 
 @pytest.fixture

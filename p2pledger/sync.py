@@ -69,6 +69,7 @@ if TYPE_CHECKING:  # These are imported on first use, so that a client loads no 
     from p2pledger.client.replica.link import Payment
     from p2pledger.client.replica.state import Disagreement, StateMachine
     from p2pledger.cluster import embedded, local  # noqa: F401
+    from p2pledger.engine.directory.applications import Applications
     from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
     from p2pledger.services.relay.options import ClusterOptions
 
@@ -532,12 +533,20 @@ else:
         return embedded.BlockingNode
 
 
-def run_node(directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0) -> Node:
+def run_node(
+    directory: str | Path,
+    *,
+    member: str = "",
+    outbox: str | Path = "",
+    ready_within_s: float = 60.0,
+    application: Applications = None,
+) -> Node:
     """The blocking ``p2pledger.run_node``, with the same arguments. Use it in ``with``, or call ``close``."""
     from p2pledger.cluster import embedded, hosted_node
 
     require_blocking_allowed()
-    return embedded.BlockingNode(hosted_node.HostedNode(directory, member, outbox, ready_within_s), Ledger.opened)
+    node = hosted_node.HostedNode(directory, member, outbox, ready_within_s, application)
+    return embedded.BlockingNode(node, Ledger.opened)
 
 
 class Replica(Blocking["replica.Replica[_Machine]"], Generic[_Machine]):

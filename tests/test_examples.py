@@ -14,6 +14,7 @@ import pytest
 from tests.example_programs import EXAMPLES, REPOSITORY, assert_runs
 
 MAX_LINES = {"chat.py": 30, "validation_benchmark.py": 30, "key_value_store.py": 60, "latency_by_block_size.py": 20}
+MAX_LINES["tickets.py"] = 90  # It has every kind of method, for the tutorial.
 each_example = pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.name)
 
 

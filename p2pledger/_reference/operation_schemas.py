@@ -1883,6 +1883,14 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("number", 0, 18446744073709551615),
         )),
     ),
+    223: (  # call_application
+        (9, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 64),
+            ("bytes", 0, 32768),
+            ("list", 0, 8, False, ("record", ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+        )),
+    ),
     225: (  # earmark
         (5, 0, (
             ("bytes", 32, 32),

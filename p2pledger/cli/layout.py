@@ -421,6 +421,17 @@ _PROGRAM: Final = _group(
     _group("raw", "The operations, with bytecode and data in hexadecimal."),
 )
 
+_APPLICATION: Final = _group(
+    "application",
+    "Call and upgrade the network's own Python application.",
+    Entry("show", "Show its versions and methods.", "programs.application:show"),
+    Entry("call", "Call a transaction, and print its value.", "programs.application:call"),
+    Entry("query", "Print the value of a query.", "programs.application:ask"),
+    Entry("events", "List its events.", "programs.application:events"),
+    Entry("install", "Copy a version to this directory's nodes.", "programs.application:install"),
+    Entry("upgrade", "Propose a new version.", "programs.application:upgrade"),
+)
+
 _CONFIDENTIAL: Final = _group(
     "confidential",
     "Hold and settle with hidden names and amounts.",
@@ -461,6 +472,7 @@ SECTIONS: Final = {
         _REPO,
         _CONTRACT,
         _PROGRAM,
+        _APPLICATION,
         _LINK,
         _CONFIDENTIAL,
         _MARKET,

@@ -12,7 +12,7 @@ A group is a dataclass whose fields are options. A command declares it as one pa
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import fields
 from functools import cache, wraps
 from pathlib import Path
@@ -49,6 +49,16 @@ AcceptBlockOption = Annotated[
     typer.Option(
         "--accept-block", metavar="HEIGHT:HASH", help="An old block that you have confirmed elsewhere; repeatable."
     ),
+]
+ApplicationOption = Annotated[
+    str, typer.Option("--application", metavar="FILE:CLASS", help="A Python application that the validators run.")
+]
+ApplicationsOption = Annotated[
+    list[str] | None,
+    typer.Option("--application", metavar="FILE:CLASS", help="A version of the network's application; repeatable."),
+]
+CallersOption = Annotated[
+    str, typer.Option("--callers", metavar="members|anyone", help="Who may call the application; by default members.")
 ]
 HostOption = Annotated[str, typer.Option("--host", help="The address to listen on.")]
 LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")]
@@ -142,3 +152,13 @@ def _options_of(group: type) -> dict[str, inspect.Parameter]:
         each.name: inspect.Parameter(each.name, kind, default=each.default, annotation=hints[each.name])
         for each in fields(group)
     }
+
+
+def parse_units(words: Sequence[str], option: str) -> dict[str, int]:
+    """Return the units by asset of a repeatable option ASSET=UNITS. Raises InvalidInput."""
+    from p2pledger.primitives.errors import InvalidInput
+
+    given = dict(word.rpartition("=")[::2] for word in words)
+    if len(given) < len(words) or not all(a and units.isdecimal() and len(units) < 20 for a, units in given.items()):
+        raise InvalidInput(f"write {option} once for each asset, as ASSET=UNITS, such as EUR@BANK=100", code="usage")
+    return {asset: int(units) for asset, units in given.items()}

@@ -121,10 +121,9 @@ class Root(Commands, Group):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         self.format_usage(ctx, formatter)
-        formatter.write_text(self.help)
         widest = max(map(len, self.visible()))
-        for heading, entries in SECTIONS.items():
-            formatter.write_heading(heading)
+        for number, (heading, entries) in enumerate(SECTIONS.items()):
+            formatter.write_heading(heading if number else f"{self.help} {heading}")
             with formatter.indentation():
                 formatter.write_dl([(entry.name.ljust(widest), entry.summary) for entry in entries])
         formatter.write_text("Options: --help, --version, --install-completion, --allow-stale (old state).")

@@ -13,8 +13,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
@@ -23,7 +23,6 @@ import trio
 
 from p2pledger.client.access.added_nodes import AddedNode, inactive_node_directory
 from p2pledger.client.access.consortium import MAX_VALIDATORS, node_directory, suggest_name
-from p2pledger.client.access.directory import describe_node_faults
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import TableReader, table_rows
@@ -34,7 +33,8 @@ from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.cluster.rules import read_standing
 from p2pledger.cluster.snapshots import clear_store
-from p2pledger.cluster.voting import Voters
+from p2pledger.cluster.voting import open_voters
+from p2pledger.engine.directory.applications import copy_installed
 from p2pledger.engine.directory.config import KEY_FILE, ServerConfig, load_keypair, write_keypair, write_node_directory
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Native, Table, ValidatorsRow
@@ -68,6 +68,7 @@ class Addition:
     is_observer: bool
     roles: Sequence[str]
     on_progress: Callable[[str], object] | None
+    from_snapshot: bool = False
     _step: str = "waiting for a restart, a snapshot or a restore"
 
     async def run(self, timeout_s: float) -> None:
@@ -87,7 +88,7 @@ class Addition:
                     await self._admit(roles)
                     await self._enter()
                 elif self.roles:
-                    async with self._voters() as (ledger, _):
+                    async with open_voters(self.nodes, self.connect) as (ledger, _):
                         self._check_roles(await _roles_of(ledger.client, self.name) or ())
                 await self._start()
                 if not self.is_observer:
@@ -126,25 +127,13 @@ class Addition:
             what = f"{self.name} is a member already, with the roles {', '.join(present) or 'none'}"
             raise InvalidInput(what, hint="Leave out the roles", code="usage")
 
-    @asynccontextmanager
-    async def _voters(self) -> AsyncIterator[tuple[Ledger, Voters]]:
-        nodes, seats = self.nodes, self.nodes.validators()
-        able = [node.name for node in nodes.in_quorum() if seats.signer_index(node.key) is not None]
-        if not able:
-            why, hint = describe_node_faults(nodes.states()), "Restart nodes or heal the network first"
-            raise InvalidInput("no vote can be held without a quorum", why=why, hint=hint, code="no_quorum")
-        async with self.connect(able[0]) as client:
-            keypairs = [*load_keys(nodes.directory).values(), *nodes.consortium.node_keys.values()]
-            ledger = Ledger(client, keypairs, lambda: nodes.ahead_ms)
-            yield ledger, Voters(ledger, able[0])
-
     async def _admit(self, roles: tuple[RoleNumber, ...]) -> None:
         directory, name = self.nodes.directory, self.name
         spare = inactive_node_directory(directory, name)
         is_known = (spare / KEY_FILE).exists()
         node_key = load_keypair(spare) if is_known else self._new_key("node")
         reader = AdmitReader(name, node_key.public_key)
-        async with self._voters() as (ledger, voters):
+        async with open_voters(self.nodes, self.connect) as (ledger, voters):
             client = ledger.client
             if not Propose.exists_in(in_force := (await read_standing(client)).in_force):
                 what = f"a node is added by a vote, which needs rules version {Propose.rules_version}"
@@ -191,9 +180,12 @@ class Addition:
         def fill() -> None:
             keypair = load_keypair(spare)
             clear_store(spare)
-            config = ServerConfig(spare, name, from_snapshot=any(usage_of(each).first_height > 1 for each in sources))
+            from_snapshot = self.from_snapshot or any(usage_of(each).first_height > 1 for each in sources)
+            config = ServerConfig(spare, name, from_snapshot=from_snapshot)
             # If the key has voted, a restore has undone those votes on all nodes.
             write_node_directory(config, nodes.consortium.genesis, keypair, never_voted=True)
+            for node in nodes:
+                copy_installed(node.directory, spare)
             AddedNode(keypair.public_key, self.is_observer).save(spare)
 
         await trio.to_thread.run_sync(fill)
@@ -229,7 +221,7 @@ class Addition:
         if not node.votes:
             raise NodeFailed(f"{self.name} cannot vote", why="its vote log was lost", where=str(node.log))
         change = SeatValidator(self.name, node.key, 1)
-        async with self._voters() as (ledger, voters):
+        async with open_voters(self.nodes, self.connect) as (ledger, voters):
             proposal = await voters.pending(change)
             if not proposal and all(seat.key != node.key for seat in (await _last_seats(ledger.client))[1]):
                 self._report(f"voting on a seat for {self.name}")

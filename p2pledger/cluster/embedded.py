@@ -15,6 +15,7 @@ import trio
 
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.hosted_node import HostedNode, in_this_run
+from p2pledger.engine.directory.applications import Applications
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.health import Health
 from p2pledger.primitives.chain.genesis import Genesis
@@ -107,21 +108,26 @@ class BlockingNode(_Handle[_LedgerT]):
 
 @asynccontextmanager
 async def run_node(
-    directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0
+    directory: str | Path,
+    *,
+    member: str = "",
+    outbox: str | Path = "",
+    ready_within_s: float = 60.0,
+    application: Applications = None,
 ) -> AsyncIterator[Node[Ledger]]:
     """Run the node of an institution's ``directory`` inside this process, as ``p2pledger node run`` does.
 
     The ``async with`` block begins once the node has reached a quorum and caught up. The node stops when the block ends
     or is cancelled. If the node fails, the block is cancelled and raises the node's error, such as NodeStopped.
     ``member`` and ``outbox`` are those of ``connect``. The directory of a stopped local cluster with one validator is
-    accepted too.
+    accepted too. ``application`` installs one or several versions of the network's application, as "FILE:CLASS".
 
     Raises BadConfiguration, InvalidInput ``directory_in_use`` or ``cannot_listen``, and TimedOut after
     ``ready_within_s`` seconds.
     """
     require_trio()
     await trio.lowlevel.checkpoint()
-    node = HostedNode(directory, member, outbox, ready_within_s)
+    node = HostedNode(directory, member, outbox, ready_within_s, application)
     try:
         await _wait_in_trio(node.started)
         node.require_running()

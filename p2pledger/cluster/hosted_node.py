@@ -34,6 +34,7 @@ from p2pledger.client.access.institution import Institution
 from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.snapshots import finish
+from p2pledger.engine.directory.applications import Applications, install_applications
 from p2pledger.engine.directory.config import LOG_FILE, load_config, load_keypair
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.health import Health
@@ -50,7 +51,14 @@ class HostedNode:
     sockets and files, and holds its error.
     """
 
-    def __init__(self, directory: str | Path, member: str, outbox: str | Path, ready_within_s: float) -> None:
+    def __init__(
+        self,
+        directory: str | Path,
+        member: str,
+        outbox: str | Path,
+        ready_within_s: float,
+        application: Applications = None,
+    ) -> None:
         if not ready_within_s > 0:
             raise InvalidInput(f"ready_within_s must be positive, not {ready_within_s!r}", code="usage")
         self._directory = directory = Path(directory).absolute()
@@ -61,6 +69,7 @@ class HostedNode:
         else:
             self.genesis, self._ahead_ms = self._cluster.genesis, clocks_ahead_ms(directory)
             self.config = replace(load_config(node_directory(directory, self._cluster.validators[0])), peers=())
+        install_applications(self.config.directory, self.genesis, application)
         self.host, self.port = local_host(self.config.listen_host), 0
         self.started: Future[None] = Future()
         self.ended: Future[None] = Future()

@@ -18,7 +18,15 @@ from typing import Self
 import trio
 
 from p2pledger.client.access.added_nodes import added_nodes
-from p2pledger.client.access.consortium import BROKER_COUNT, NETWORK_NAME, Consortium, MemberPlan
+from p2pledger.client.access.consortium import (
+    BANK,
+    BROKER_COUNT,
+    DEPOSITORIES,
+    NETWORK_NAME,
+    Consortium,
+    MemberPlan,
+    node_directory,
+)
 from p2pledger.client.access.development import finality_s
 from p2pledger.client.access.directory import (
     ClusterState,
@@ -36,6 +44,7 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.cluster.adding import Addition
+from p2pledger.cluster.applications import install_on_nodes, refuse_other_code, try_setup, upgrade_by_vote
 from p2pledger.cluster.checkpoints import Worlds
 from p2pledger.cluster.clocks import wait_for_ledger
 from p2pledger.cluster.faults import Faults
@@ -48,6 +57,8 @@ from p2pledger.cluster.opening import (
     carry_out,
     define_transactions,
     issue_transactions,
+    keepers_of_holdings,
+    plain_assets,
     sample_assets,
     sample_holdings,
 )
@@ -59,7 +70,8 @@ from p2pledger.cluster.snapshots import (
 )
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.cluster.times import duration_ms, start_ms, target_ms
-from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, manifest_text
+from p2pledger.engine.directory.applications import ApplicationSource, genesis_entry, read_application
+from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, load_config, manifest_text, write_config
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.staleness import allow_stale
@@ -76,8 +88,15 @@ from p2pledger.primitives.text.dates import time_text
 
 __all__ = ["Cluster"]
 
+
+class _Default(int):
+    """A default number that can be told from the same number as an argument."""
+
+
+_DEFAULT_BROKERS = _Default(BROKER_COUNT)
 NO_NETWORK = "none"
 """The value of ``network`` that removes the stored manifest."""
+_DEFAULT_MEMBERS = MemberPlan("alice", ("broker",)), MemberPlan("bob", ("broker",))
 _LAST_WORDS_S = 5.0
 """How long to wait for a disconnected node to exit and report its error."""
 
@@ -104,6 +123,13 @@ class Cluster:
     ``overrides``: genesis parameters by name, such as ``{"block_interval_ms": 40}``.
     ``name``: the name of a new network in its genesis.
     ``start``: the date (00:00 UTC) or time at which a new ledger's clocks start, in the past or the future.
+    ``members``: further members, as ``MemberPlan`` or by name alone.
+    ``holdings``: the units that each of the ``members`` of a new ledger gets, such as ``{"EUR@BANK": 100}``. These
+    assets have no decimals. A member named like the register issues them.
+    ``application``: a Python class that the validators run, as "FILE:CLASS" or the class. The validators are then
+    node-1 and so on, and the default members alice and bob. There is no sample market unless ``brokers`` is given.
+    ``callers``: who may call the application: members (the default) or anyone.
+    ``snapshot_every``: the blocks between the snapshots that the validators offer to new nodes; by default 2,000.
 
     Raises InvalidInput ``directory_in_use``, or NodeFailed if fewer nodes than a quorum start.
     """
@@ -114,8 +140,8 @@ class Cluster:
         *,
         seed: int | None = None,
         directory: str | Path | None = None,
-        brokers: int = BROKER_COUNT,
-        members: Sequence[MemberPlan] = (),
+        brokers: int = _DEFAULT_BROKERS,
+        members: Sequence[MemberPlan | str] = (),
         parameters: Parameters | None = None,
         profile: str = "",
         engine: str = "",
@@ -130,14 +156,31 @@ class Cluster:
         overrides: Mapping[str, int] | None = None,
         name: str = NETWORK_NAME,
         start: str | date | None = None,
+        application: ApplicationSource | None = None,
+        callers: str = "",
+        holdings: Mapping[str, int] | None = None,
+        snapshot_every: int | None = None,
     ) -> None:
+        self._snapshot_every = None if snapshot_every is None else convert_integer(snapshot_every)
+        if snapshot_every is not None and (type(self._snapshot_every) is not int or self._snapshot_every < 1):
+            raise InvalidInput(f"snapshot_every must be a positive integer, not {snapshot_every!r}", code="usage")
+        self._code = None if application is None else read_application(application)
+        self._callers = callers
+        if callers and self._code is None:
+            raise InvalidInput("callers needs an application", code="usage")
+        if isinstance(members, str):
+            raise InvalidInput("members must be a list", code="usage")
+        self._has_market = self._code is None or (brokers is not _DEFAULT_BROKERS and brokers > 0)
+        self._holdings = {asset: convert_integer(units) for asset, units in dict(holdings or {}).items()}
+        if self._holdings and self._has_market and not members:
+            raise InvalidInput("holdings are for the given members, and there are none", code="usage")
         self._start_ms = None if start is None else start_ms(start)
         self._name = name
         self._validators: int | Sequence[str] | None = convert_integer(validators)
         self._seed: int | None = convert_integer(seed)
         self._given_directory = None if directory is None else Path(directory)
         self._brokers: int = convert_integer(brokers)
-        self._members = tuple(members)
+        self._members = tuple(MemberPlan(each, ("broker",)) if isinstance(each, str) else each for each in members)
         self._parameters = parameters
         self._overrides = {name: convert_integer(value) for name, value in dict(overrides or {}).items()}
         self._profile = profile
@@ -194,20 +237,26 @@ class Cluster:
         fresh = not is_cluster(self.directory)
         network = self._asked_network()
         if fresh:
+            self._members = self._members or (() if self._has_market else _DEFAULT_MEMBERS)
+            kept = [plan.register for plan in self._members] + [*DEPOSITORIES, BANK] * self._has_market
             consortium = Consortium.make(
                 self._validators or 4,
                 seed=self._seed,
                 brokers=self._brokers,
-                members=self._members,
+                members=(*self._members, *keepers_of_holdings(self._holdings, kept)),
                 parameters=self._parameters,
                 profile=self._profile,
                 engine=self._engine,
-                name=self._name,
+                name=self._code.name if self._code and self._name == NETWORK_NAME else self._name,
                 rules=NEWEST_RULES if self._rules is None else self._rules,
                 overrides=self._overrides,
                 time_ms=self._start_ms,
+                application=genesis_entry(self._code, self._callers) if self._code else None,
+                has_market=self._has_market,
             )
             self._check_network(network, consortium)
+            if self._code is not None:
+                await trio.to_thread.run_sync(try_setup, consortium.genesis, self._code)
             consortium.save(self.directory)
         else:
             await trio.to_thread.run_sync(finish, self.directory, list(stored_nodes(self.directory)))
@@ -225,6 +274,14 @@ class Cluster:
                 start_ms=self._start_ms,
             )
             self._check_network(network, consortium)
+            if self._code is not None:
+                refuse_other_code(self.directory, consortium.genesis, self._code, self._callers)
+        if self._code is not None:
+            install_on_nodes(self.directory, self._code)
+        if self._snapshot_every is not None:
+            for name in consortium.validators:
+                config = load_config(node_directory(self.directory, name))
+                write_config(replace(config, snapshot_every=self._snapshot_every))
         self._nodes.ahead_ms = 0 if before is None or fresh else before.ahead_ms
         # No clock may be behind the genesis, even if the state of the last run was lost.
         genesis_ahead_ms = consortium.genesis.time_ms - time.time_ns() // 1_000_000
@@ -240,7 +297,7 @@ class Cluster:
         stores = [node.directory for node in self._nodes]
         self._nodes.ahead_ms = await trio.to_thread.run_sync(ledger_ahead_ms, stores, self._nodes.ahead_ms)
         await self._nodes.start(self.nodes)
-        if fresh and self._opening:
+        if fresh and (self._holdings or (self._opening and self._has_market)):
             await self._open_new()
         self._nodes.is_up = True
         for node in self._nodes:
@@ -290,7 +347,13 @@ class Cluster:
                     nursery.start_soon(watch, node)
             try:
                 timeout_s = 60.0 + 3 * finality_s(self.genesis.engine, self.genesis.parameters)
-                await self.open_ledger(sample_assets(), sample_holdings(self.consortium), timeout_s=timeout_s)
+                has_samples = self._opening and self._has_market
+                plans = [*sample_assets()] if has_samples else []
+                plans += plain_assets(sorted(self._holdings.keys() - {plan.asset for plan in plans}))
+                holdings = sample_holdings(self.consortium) if has_samples else {}
+                for plan in self._members:
+                    holdings |= {(asset, plan.name): units for asset, units in self._holdings.items()}
+                await self.open_ledger(plans, holdings, timeout_s=timeout_s)
             except P2PLedgerError as error:
                 failure = error
                 if isinstance(error, ConnectionLost):
@@ -379,12 +442,14 @@ class Cluster:
         roles: Sequence[str] = (),
         timeout_s: float = 300.0,
         on_progress: Callable[[str], object] | None = None,
+        from_snapshot: bool = False,
     ) -> NodeState:
         """Add a validator or a read-only observer by vote. Wait until it has caught up and, if a validator, votes.
 
         The vote also admits a member of this name, unless there is one. It has the ``roles`` (by default venue), and
         its key is in ``keys/``. A seat begins two epochs after its vote, so ``overrides={"epoch_blocks": 20}`` shortens
-        the wait. ``on_progress`` gets a sentence for each step.
+        the wait. ``on_progress`` gets a sentence for each step. With ``from_snapshot``, the node starts from a
+        validator's snapshot, if there is one (state sync).
 
         After an error or a cancellation the network goes on, and the same call continues the addition. Without
         ``observer``, it also makes a validator of an added observer. Raises InvalidInput (``name_taken``,
@@ -394,8 +459,20 @@ class Cluster:
         def connect(node: str) -> AbstractAsyncContextManager[Client]:
             return self.connect(node=node, oversees=True)
 
-        await Addition(self._nodes, connect, self._follow, name, observer, roles, on_progress).run(timeout_s)
+        addition = Addition(self._nodes, connect, self._follow, name, observer, roles, on_progress, from_snapshot)
+        await addition.run(timeout_s)
         return next(node for node in self.ps() if node.name == name)
+
+    async def upgrade_application(self, application: ApplicationSource, *, timeout_s: float = 60.0) -> int:
+        """Install a new version of the application on all nodes, and vote for it. Return its first height.
+
+        Raises InvalidInput ``bad_application`` or ``no_quorum``, P2PLedgerError ``upgrade_failed`` if its ``migrate``
+        fails, or TimedOut.
+        """
+        code = read_application(application)
+        with trio.move_on_after(timeout_s):
+            return await upgrade_by_vote(self._nodes, lambda node: self.connect(node=node, oversees=True), code)
+        raise TimedOut(f"the upgrade has not taken effect within {timeout_s:g} s", hint="Repeat the call to continue")
 
     async def kill(self, name: str) -> None:
         """Kill a node with SIGKILL, so that it writes nothing more. A pending ``restart`` fails at once."""

@@ -7,13 +7,13 @@ depositories may link them. Many operations go into one transaction.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from itertools import islice, permutations
 from typing import Final
 
-from p2pledger.client.access.consortium import Consortium, suggest_name
+from p2pledger.client.access.consortium import Consortium, MemberPlan, suggest_name
 from p2pledger.client.api.client import Client
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -85,6 +85,28 @@ def sample_holdings(consortium: Consortium) -> dict[tuple[str, str], int]:
         for plan in sample_assets()
         for broker in brokers
     }
+
+
+def plain_assets(assets: Iterable[str]) -> list[AssetPlan]:
+    """Return the plans of assets without decimals, each a currency code or an ISIN with its register."""
+    instruments = {asset: asset.partition("@")[0] for asset in assets}
+    return [
+        AssetPlan(asset, AssetKind.MONEY if len(instrument) == 3 else AssetKind.SECURITY, 0, instrument)
+        for asset, instrument in instruments.items()
+    ]
+
+
+def keepers_of_holdings(holdings: Mapping[str, int], kept: Collection[str]) -> list[MemberPlan]:
+    """Return a member for each register of these assets that is not ``kept`` yet, named by its code.
+
+    Raises InvalidInput for an invalid asset or amount.
+    """
+    for asset, units in holdings.items():
+        asset_id(asset)
+        if type(units) is not int or not 0 < units < 2**63:
+            raise InvalidInput(f"the holding of {asset} must be a positive integer, not {units!r}", code="bad_amount")
+    codes = sorted({asset.partition("@")[2] for asset in holdings} - set(kept))
+    return [MemberPlan(code, ("bank", "depository", "issuer"), code) for code in codes]
 
 
 def define_transactions(

@@ -11,7 +11,7 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.access.consortium import Consortium, MemberPlan, validator_names
+from p2pledger.client.access.consortium import BANK, Consortium, MemberPlan, validator_names
 from p2pledger.engine.server.readiness import QUORUM_ENGINES
 from p2pledger.engine.storage.store import newest_block_of
 from p2pledger.primitives.chain.blocks import Block
@@ -47,7 +47,8 @@ def refuse_conflict(
         return BadConfiguration(what, where=str(directory), why=why, hint=hint, code="conflicting_options")
 
     if validators is not None:
-        names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
+        has_market = genesis.application is None or BANK in {member.name for member in genesis.members}
+        names = validator_names(validators, has_market=has_market) if isinstance(validators, int) else tuple(validators)
         if set(names) != set(there.validators):
             raise conflict(f"the cluster has the validators {', '.join(there.validators)}, not {', '.join(names)}")
     known = {member.name for member in genesis.members}

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import Final
 
 import trio
 
+from p2pledger.client.access.directory import describe_node_faults
+from p2pledger.client.access.keyfiles import load_keys
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.cluster.nodes import Nodes
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.changes import Change
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
@@ -90,3 +94,19 @@ class Voters:
                     f"{what} is waiting for its time lock to expire", hint=hint, code="proposal_pending"
                 )
             await trio.sleep(_POLL_S)
+
+
+@asynccontextmanager
+async def open_voters(
+    nodes: Nodes, connect: Callable[[str], AbstractAsyncContextManager[Client]]
+) -> AsyncIterator[tuple[Ledger, Voters]]:
+    """Connect to a validator with all keys of a cluster. Raises InvalidInput ``no_quorum``."""
+    seats = nodes.validators()
+    able = [node.name for node in nodes.in_quorum() if seats.signer_index(node.key) is not None]
+    if not able:
+        why, hint = describe_node_faults(nodes.states()), "Restart nodes or heal the network first"
+        raise InvalidInput("no vote can be held without a quorum", why=why, hint=hint, code="no_quorum")
+    async with connect(able[0]) as client:
+        keypairs = [*load_keys(nodes.directory).values(), *nodes.consortium.node_keys.values()]
+        ledger = Ledger(client, keypairs, lambda: nodes.ahead_ms)
+        yield ledger, Voters(ledger, able[0])

@@ -76,6 +76,18 @@ class LogHead(NamedTuple):
     last_height: int
 
 
+class TrialRefusal(NamedTuple):
+    """The reason code and the text with which a node refuses a transaction that it has tried, and a log's traceback.
+
+    The refusal does not count while a pending transaction names the account ``signer``. Without one, it always counts.
+    """
+
+    code: int
+    rule: str
+    traceback: str = ""
+    signer: bytes = b""
+
+
 class FinalState(Protocol):
     """A node's newest final block, and the state after it."""
 
@@ -158,6 +170,20 @@ class Application(Protocol[AccessT]):
         self, parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec
     ) -> Outcome:
         """Execute a block's verified batches on the state after its parent. Raise PeerFault for an invalid header."""
+
+    def try_transactions(
+        self,
+        state: core.Version,
+        transactions: Sequence[tuple[bytes, bytes]],
+        height: int,
+        time_ms: int,
+        spec: Chainspec,
+        rules_version: int,
+    ) -> Mapping[bytes, TrialRefusal]:
+        """Return, by their bytes, the verified transactions (id, bytes) that should not enter the mempool.
+
+        A node asks only if its genesis names a user's application.
+        """
 
     def runs_programs(self, batch: core.Columns) -> bool:
         """Return whether a batch runs users' code, whose time cannot be estimated."""

@@ -3,24 +3,54 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from datetime import timedelta
 from itertools import count
-from typing import Final
+from typing import Any, Final, Self
 
 from p2pledger.client.access.keyfiles import development_keypair
+from p2pledger.client.api.application_results import (
+    ApplicationEvent,
+    CallResult,
+    QueryResult,
+    decode_result,
+    encode_arguments,
+    events_of,
+    find_method,
+    payments_of,
+    refusal_of,
+    result_of_query,
+)
 from p2pledger.client.api.ledger_base import FieldInput, normalise_value
-from p2pledger.client.api.outcomes import created_record_id
+from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
+from p2pledger.cluster.times import duration_ms
+from p2pledger.engine.directory.applications import (
+    ApplicationSource,
+    allow_applications,
+    genesis_entry,
+    read_application,
+)
 from p2pledger.engine.ledger import queries
-from p2pledger.oversight.verification.offline_chain import Chain, FullBlock
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.lab.determinism import InvariantBroken, Twin
+from p2pledger.market.conditions.applications import require_application
+from p2pledger.market.features.applications.invariants import broken_invariants
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.overview.views import response_of
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.conversions import convert_integer, convert_text
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.market.changes import UpgradeApplication
+from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.names import AssetKind, account_of_key, asset_id
 from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
@@ -42,17 +72,26 @@ class Sandbox(Chain):
 
     The keys follow from ``seed``, so anybody can compute them, and equal calls give equal blocks. ``opening`` has the
     blocks that funded the accounts. Raises InvalidInput for a name, an amount or a parameter that is not valid.
+
+    ``application`` and ``callers`` are as in ``Cluster``. A block that breaks an invariant raises InvariantBroken.
+    With ``check_determinism`` a second process executes each block too, and a difference raises Nondeterministic.
     """
 
     def __init__(
         self,
         accounts: Iterable[str],
-        holdings: Mapping[str, int],
+        holdings: Mapping[str, int] | None = None,
         *,
         overrides: Mapping[str, int] | None = None,
         rules: int = NEWEST_RULES,
         seed: int = 0,
+        application: ApplicationSource | None = None,
+        callers: str = "",
+        check_determinism: bool = False,
     ) -> None:
+        holdings, code = holdings or {}, None if application is None else read_application(application)
+        if code is None and (callers or check_determinism):
+            raise InvalidInput("callers and check_determinism need an application", code="usage")
         if isinstance(accounts, str) or _ISSUER in (names := list(map(convert_text, accounts))):
             raise InvalidInput(f"accounts must be a list of names other than {_ISSUER!r}", code="usage")
         seed = convert_integer(seed)
@@ -73,8 +112,14 @@ class Sandbox(Chain):
             ),
             parameters=Parameters().with_overrides(overrides or {}),
             rules=convert_integer(rules),
+            application=genesis_entry(code, callers) if code else None,
         )
-        super().__init__(genesis, node_key)
+        super().__init__(genesis, node_key, application=code)
+        self._twin = Twin() if check_determinism else None
+        if code is not None:
+            if self._twin is not None:
+                self._twin.begin(genesis, code, self.state)
+            self._check_invariants()
         self._accounts = {member.name: member.account for member in genesis.members}
         self._salts = count()  # Copies share it, so their transactions differ.
         self.opening = tuple(block for asset, units in holdings.items() for block in self._fund(asset, units, names))
@@ -110,6 +155,123 @@ class Sandbox(Chain):
         """Return a transfer of smallest units, signed by ``source``. Raises InvalidInput."""
         transfer = Transfer(self.account(source), self.account(target), asset_id(asset), _checked_units(units))
         return self.sign([transfer], source)
+
+    def execute(self, block: FullBlock) -> BlockResult:
+        """Validate and execute the next block, as ``Chain.execute`` does. Then check the application, if any."""
+        parent, result = self.state, super().execute(block)
+        if self._twin is not None:
+            self._twin.check(parent, self._block.header, block.batches, self._outcome)
+        if self.genesis.application:
+            self._check_invariants()
+        return result
+
+    def copy(self) -> Self:
+        """Return an independent sandbox at the same block. It does not check determinism."""
+        other = super().copy()
+        other._twin = None
+        return other
+
+    def close(self) -> None:
+        """End the second process of ``check_determinism``. It also ends with the sandbox."""
+        if self._twin is not None:
+            self._twin.close()
+            self._twin = None
+
+    def advance(self, by: str | timedelta) -> None:
+        """Move the time forward by a timedelta or a text such as ``10m``, with a block for each task that falls due."""
+        if (by_ms := duration_ms(by)) is None or by_ms < 1:
+            raise InvalidInput(f"{by!r:.80} is not a duration", hint="Give a timedelta, or '1d12h'", code="bad_time")
+        end_ms = self.time_ms + by_ms
+        while (due_ms := next_due_ms(self.state)) is not None and due_ms <= end_ms:
+            self.execute(self.build(time_ms=max(due_ms, self.time_ms + 1)))
+        if self.time_ms < end_ms:
+            self.execute(self.build(time_ms=end_ms))
+
+    def call(
+        self, method: str, /, *, by: str | Keypair, pay: Mapping[str, int] | None = None, **arguments: object
+    ) -> CallResult:
+        """Execute a call of the application in a block of its own. It returns and raises as ``Ledger.call`` does.
+
+        The refusal of a call that has raised an exception carries the traceback as a note.
+        """
+        result = self.execute(self.build([self.sign_call(method, by=by, pay=pay, **arguments)]))
+        [receipt] = result.receipts()
+        outcome = Outcome(
+            receipt.id, self.height, self.time_ms, receipt.code, receipt.operation, result.rules.get(0, "")
+        )
+        if not outcome.ok:
+            refusal = refusal_of(outcome)
+            for fault in self._outcome.faults:
+                if fault.reference == outcome.id:
+                    refusal.why = fault.summary
+                    refusal.add_note(fault.traceback)
+            raise refusal
+        return CallResult(decode_result(self._view("application_result", self.height, outcome.id, 0).value), outcome)
+
+    def sign_call(
+        self, method: str, /, *, by: str | Keypair, pay: Mapping[str, int] | None = None, **arguments: object
+    ) -> bytes:
+        """Return a signed call of the application, for a block of several transactions. Raises InvalidInput."""
+        key, account = (
+            (self.keypair(by), self.account(by)) if isinstance(by, str) else (by, account_of_key(by.public_key))
+        )
+        data, payments = self._encode_arguments("transaction", method, arguments), payments_of(pay) or None
+        call = self.operation("call_application", by=account.hex(), method=method, arguments=data, payments=payments)
+        valid_until = self.height + self.genesis.parameters.replay_window
+        return Transaction(self.genesis.network_id, valid_until, self._salt(), account, (call,)).sign([key])
+
+    def query(self, method: str, /, **arguments: object) -> QueryResult:
+        """Return the result of one of the application's queries. It raises as ``Ledger.query`` does."""
+        return result_of_query(
+            self._view("application_query", method, self._encode_arguments("query", method, arguments))
+        )
+
+    def application_events(self, *, after: int = 0) -> list[ApplicationEvent]:
+        """Return up to 500 of the application's events after the number ``after``."""
+        return events_of(self._view("application_events", convert_integer(after)), after)
+
+    def upgrade_application(self, application: ApplicationSource) -> int:
+        """Vote for a new version of the application, and return its first height.
+
+        Raises Refused if it is in force already, and P2PLedgerError ``upgrade_failed`` if its ``migrate`` fails.
+        """
+        code, issuer = read_application(application), self._accounts[_ISSUER]
+        allow_applications(self.genesis, code)
+        if self._twin is not None:
+            self._twin.allow(code)
+        option = Option("yes", (UpgradeApplication(code.name, code.digest).encode(),))
+        proposal = Propose(issuer, self._salt(), f"Upgrade to {code.name}", (option,))
+        for operation in proposal, CastVote(issuer, proposal.id, (1,)):
+            result = self.execute(self.build([self.sign([operation], _ISSUER)]))
+            if not (receipt := result.receipts()[0]).succeeded:
+                raise Refused(Outcome(receipt.id, self.height, self.time_ms, receipt.code, 0, result.rules.get(0, "")))
+        self.execute(self.build())  # It enacts the proposal.
+        if not require_application(Books(self.state)).next_name:
+            raise P2PLedgerError("the upgrade was accepted, but is not enacted yet", code="proposal_pending")
+        while (row := require_application(Books(self.state))).next_name:
+            self.execute(self.build())
+        if (row.name, row.digest) != (code.name, code.digest):
+            why = "".join(fault.traceback for fault in self._outcome.faults[-1:]) or "it has raised Reject"
+            what = f"{code.name}.migrate has failed, so the old version stays"
+            raise P2PLedgerError(what, why=why, code="upgrade_failed")
+        return self.height
+
+    @property
+    def _place(self) -> BlockContext:
+        return BlockContext(self.height, self.time_ms, self._spec, self._next_rules)
+
+    def _view(self, name: str, *arguments: Value) -> Any:
+        try:
+            return response_of(Reading(self.state, self._place, bytes(32)), name, arguments)
+        except NoView as refusal:
+            raise InvalidInput(refusal.sentence, code=refusal.code) from None
+
+    def _encode_arguments(self, kind: str, method: str, arguments: Mapping[str, object]) -> bytes:
+        return encode_arguments(find_method(self._view("application").methods, kind, method), arguments, self.account)
+
+    def _check_invariants(self) -> None:
+        for sentence in broken_invariants(self.state, self._place):
+            raise InvariantBroken(f"an invariant is broken after block {self.height}", why=sentence)
 
     def _salt(self) -> bytes:
         return next(self._salts).to_bytes(16, "big")

@@ -19,6 +19,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.execution.trials import try_calls
 from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.features.confidential.legs import count_legs
 from p2pledger.market.features.settlement.fails.outages import without_routine_watches
@@ -33,6 +34,7 @@ from p2pledger.market.serving.members import Members
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, WakeProgram
 from p2pledger.primitives.text.dates import DAY_MS
@@ -49,10 +51,9 @@ _READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REG
 """The tables that determine whether a network is closed, and which keys belong to members, supervisors and guests."""
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500
-_COUNT_PROGRAM_RUNS: Final = b"".join(
-    struct.pack(">II", code in (CallProgram.code, DeployProgram.code, WakeProgram.code), 0) for code in range(256)
-)
-"""The charges by operation code with which ``Columns.work`` counts the runs of programs."""
+_RUNNING_CODES: Final = CallProgram.code, DeployProgram.code, WakeProgram.code, CallApplication.code
+_COUNT_PROGRAM_RUNS: Final = b"".join(struct.pack(">II", code in _RUNNING_CODES, 0) for code in range(256))
+"""The charges by operation code with which ``Columns.work`` counts the runs of programs and applications."""
 _POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
 """The kinds of task that keep retrying while money is missing.
 
@@ -68,6 +69,7 @@ class _Market:
     row_names = ROW_NAMES
 
     genesis_state = staticmethod(genesis_state)
+    try_transactions = staticmethod(try_calls)
     next_task_ms = staticmethod(next_work_ms)
     effort = staticmethod(queries.effort)
     prepare = staticmethod(queries.prepare)

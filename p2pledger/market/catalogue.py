@@ -10,6 +10,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.market.feature import Catalogue, Encumbrancer, Handler
 from p2pledger.market.features.accounts.feature import ACCOUNTS
+from p2pledger.market.features.applications.feature import APPLICATIONS
 from p2pledger.market.features.approvals.feature import APPROVALS
 from p2pledger.market.features.ballots.feature import BALLOTS
 from p2pledger.market.features.board.feature import BOARD
@@ -86,6 +87,7 @@ CATALOGUE: Final = Catalogue(
     IDEMPOTENCY,
     APPROVALS,
     BOOKINGS,
+    APPLICATIONS,
 )
 """All features. A feature imports only from those listed before it, so add new ones at the end."""
 

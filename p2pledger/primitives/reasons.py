@@ -331,6 +331,10 @@ class Reason(IntEnum):
     BAD_APPROVAL = 586, "The steps do not match the approval request, one is a repeat, or the party's queue is full."
     APPROVAL_ENDED = 587, "The approval request or its step was executed or rejected, or its deadline has passed."
     NOT_APPROVED = 588, "Too few of the account's current keys have signed the approval request."
+    NO_APPLICATION = 620, "The network's genesis names no application."
+    BAD_CALL = 621, "The application has no such method, or the arguments do not fit it."
+    APPLICATION_REJECTED = 622, "The application rejected the call."
+    APPLICATION_FAILED = 623, "The application raised an exception, or exceeded a limit."
 
     @property
     def is_receipt_code(self) -> bool:
@@ -348,6 +352,8 @@ REASONS: Final[tuple[tuple[int, str, str], ...]] = tuple(
 )
 """All reason codes, as (code, name, sentence)."""
 _CODES: Final = frozenset(Reason)
+TRIAL_REASONS: Final = (Reason.BAD_CALL, Reason.APPLICATION_REJECTED, Reason.APPLICATION_FAILED)
+"""The receipt codes with which a node also refuses a submission, after it has tried the call."""
 
 
 def reason_message(code: int) -> str:

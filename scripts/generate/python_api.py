@@ -24,6 +24,7 @@ from scripts.generate.operations import place_of
 from scripts.generate.public_methods import PUBLIC_METHODS
 
 PUBLIC_MODULES: tuple[str, ...] = (
+    "p2pledger.application",
     "p2pledger.client.api.program_results",
     "p2pledger.gossip",
     "p2pledger.lab.bench.sweep",
@@ -43,7 +44,7 @@ PYTHON_GROUPS = {
         "Ledger",
         "connect Ledger Outcome allow_stale Staleness accept_risk track_transactions TrackedTransaction",
     ),
-    "cluster": ("Clusters and nodes", "Cluster run_node Node Genesis"),
+    "cluster": ("Clusters and nodes", "Cluster MemberPlan Parameters run_node Node Genesis"),
     "events": ("Events", "Event Moved Changed Execution"),
     "signing": ("Keys and drafts", "Keypair KeyFile ExternalSigner Pkcs11Token Draft PostedDraft ApprovalRequest"),
     "client": ("Client", "Client"),

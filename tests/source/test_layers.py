@@ -19,7 +19,7 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
 LAYERS = {
     "": "_compat _reference < _core < core < primitives < engine < market < client < cluster < oversight"
-    " < services < lab < sync validation < aio gossip pytest_plugin < replication < cli < __main__",
+    " < services < lab < sync validation < aio application gossip pytest_plugin < replication < cli < __main__",
     "engine": "forking interruption system < ledger consensus storage signers < application < node < network"
     " < directory rpc < gossip server",
     "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
@@ -29,7 +29,7 @@ LAYERS = {
     "services": (
         "face_values tls trade_amounts < importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web"
     ),
-    "lab": "load sandbox sim scenarios < demo bench < book_replay",
+    "lab": "application_calls determinism < load sandbox sim scenarios < demo bench < book_replay",
 }
 """Package -> its parts, the lowest first. A part imports only from those before the ``<`` to its left."""
 

@@ -31,8 +31,9 @@ from p2pledger.cli.measurement.bench_options import (
     read_plan,
     show,
     tell,
+    workload_or_application,
 )
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import ApplicationOption, JsonOption
 from p2pledger.cli.output import emit, say
 from p2pledger.cli.shared.fitting import listing, table, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
@@ -442,6 +443,7 @@ def bench_finality(
         ),
     ] = "native",
     start: FromOption = None,
+    application: ApplicationOption = "",
 ) -> None:
     """Measure the time to finality by offered load, and its stages.
 
@@ -457,6 +459,7 @@ def bench_finality(
     from p2pledger.lab.bench.settlement_run import Plan
 
     local = read_plan(start, network, validators, engine, can_vote=True)
+    workload = workload_or_application(workload, application)
     plan = Plan(
         workload,
         "1",

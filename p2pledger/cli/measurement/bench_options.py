@@ -81,6 +81,15 @@ WorkloadOption = Annotated[
 ]
 
 
+def workload_or_application(workload: str, application: str) -> str:
+    """Return the name of the workload that --workload or --application asks for."""
+    from p2pledger.primitives.errors import InvalidInput
+
+    if application and workload != "dvp":
+        raise InvalidInput("--application has a workload of its own", hint="Leave out --workload", code="usage")
+    return f"application:{application}" if application else workload
+
+
 def folder_of(kind: str, out: Path | None) -> Path:
     """Return the result folder that the user named, or else the next unused one below ``p2pledger-bench``."""
     if out is not None:

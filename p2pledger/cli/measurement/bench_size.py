@@ -21,8 +21,9 @@ from p2pledger.cli.measurement.bench_options import (
     read_network,
     read_plan,
     tell,
+    workload_or_application,
 )
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import ApplicationOption, JsonOption
 from p2pledger.cli.output import ExitCode, say
 from p2pledger.cli.shared.fitting import terminal_width, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
@@ -77,6 +78,7 @@ def size(
     budget: Annotated[
         int, typer.Option("--budget", metavar="SECONDS", min=60, max=86_400, help="The time to plan the runs for.")
     ] = 300,
+    application: ApplicationOption = "",
 ) -> None:
     """Find a network's latency, sustained rate, block size, bottleneck and settings, in five minutes.
 
@@ -93,6 +95,7 @@ def size(
     from p2pledger.engine.server.resources import processor_count
     from p2pledger.lab.bench.size.run import size_network
 
+    workload = workload_or_application(workload, application)
     question = _read_network(start, network, regions, validators)
     if predict is None:
         predict = question.validators > min(MAX_VALIDATORS, _VALIDATORS_PER_CORE * processor_count())

@@ -15,7 +15,7 @@ from p2pledger.cli.measurement.bench_options import (
     benchmark_command,
 )
 from p2pledger.cli.measurement.predict import predict
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import ApplicationOption, JsonOption
 from p2pledger.cli.output import ExitCode, counted, emit, say
 from p2pledger.cli.shared.fitting import table, wrap
 
@@ -89,6 +89,7 @@ def run(
         ),
     ] = None,
     as_json: JsonOption = False,
+    application: ApplicationOption = "",
 ) -> None:
     """Run seeded simulations, and check their invariants.
 
@@ -125,6 +126,7 @@ def run(
                 business=business,
                 rules=rules,
                 real_storage=real_storage,
+                application=application,
             )
             outcomes.append(outcome)
             for line in _lines(outcome):
@@ -300,6 +302,7 @@ def campaign(
     rules: RulesOption = None,
     real_storage: RealStorageOption = False,
     as_json: JsonOption = False,
+    application: ApplicationOption = "",
 ) -> None:
     """Run many seeded simulations in several processes.
 
@@ -315,11 +318,17 @@ def campaign(
 
     wanted = _range_of(seeds)
     _check(engine, plant)
-    orders = Orders(engine, seconds, beyond, plant, business, rules, real_storage)
-    Scenario.draw(0, **asdict(orders))  # Refuse before any process starts.
+    orders = Orders(engine, seconds, beyond, plant, business, rules, real_storage, application)
+    scenario = Scenario.draw(0, **{name: value for name, value in asdict(orders).items() if name != "application"})
+    if application:  # Like the draw, this refuses before any process starts.
+        from p2pledger.engine.directory.applications import read_application
+        from p2pledger.lab.sim.application import ApplicationMarket, for_application
+
+        ApplicationMarket(for_application(scenario), read_application(application))
     again = f"--engine {engine}" + (f" --plant {plant}" if plant else "") + (" --beyond" if beyond else "")
     again += f" --seconds {seconds}" if seconds is not None else ""
     again += f" --rules {rules}" if rules is not None else ""
+    again += f" --application {application}" if application else ""
     again += " --real-storage" if real_storage else ""
     again += {None: "", True: " --business", False: " --no-business"}[business]
 

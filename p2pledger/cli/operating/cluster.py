@@ -10,6 +10,8 @@ import typer
 
 from p2pledger.cli.options import (
     DEFAULT_DIRECTORY,
+    ApplicationOption,
+    CallersOption,
     DevSeedOption,
     DirectoryOption,
     JsonOption,
@@ -17,6 +19,7 @@ from p2pledger.cli.options import (
     ProfileEngineOption,
     ProfileOption,
     ReadyFdOption,
+    parse_units,
 )
 from p2pledger.cli.output import command, emit, list_command, print_rows, say, wants_csv
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
@@ -93,6 +96,15 @@ def up(
             help="The date (00:00 UTC) or time, past or future, at which a new ledger starts.",
         ),
     ] = "",
+    application: ApplicationOption = "",
+    callers: CallersOption = "",
+    members: Annotated[
+        list[str] | None, typer.Option("--member", metavar="NAME", help="A further member of a new ledger; repeatable.")
+    ] = None,
+    holdings: Annotated[
+        list[str] | None,
+        typer.Option("--holding", metavar="ASSET=UNITS", help="Issue whole units to each --member; repeatable."),
+    ] = None,
 ) -> None:
     """Start a cluster, or resume the one in the directory. Ctrl-C stops it cleanly.
 
@@ -109,6 +121,7 @@ def up(
               p2pledger cluster up --set block_interval_ms=40
               p2pledger cluster up --scenario joint_bond_ledger
               p2pledger cluster up --start 2020-03-02T09:00+08:00
+              p2pledger cluster up --application tickets.py:Tickets --holding EUR@BANK=100
     """
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.development import resolve_profile_and_engine
@@ -140,7 +153,23 @@ def up(
     if start:
         start_ms(start)
     plan = _Plan(
-        validators, seed, profile, engine, network, degree, trace, rules, scenario, index, port, overrides, start
+        validators,
+        seed,
+        profile,
+        engine,
+        network,
+        degree,
+        trace,
+        rules,
+        scenario,
+        index,
+        port,
+        overrides,
+        start,
+        application,
+        callers,
+        members or [],
+        holdings or [],
     )
     market = plan.market  # what is wrong with it is told before anything is made
     if detach:
@@ -167,17 +196,29 @@ class _Plan:
     """The explorer's port; None to run no explorer."""
     overrides: dict[str, int]
     start: str
+    application: str
+    callers: str
+    members: list[str]
+    holdings: list[str]
 
     @property
     def market(self) -> dict[str, Any]:
-        """Return the ``Cluster`` arguments for a scenario's participants, if it names any. Raises InvalidInput."""
+        """Return the ``Cluster`` arguments for the participants and the application. Raises InvalidInput."""
+        from p2pledger.engine.directory.applications import read_application
+
+        asked: dict[str, Any] = {
+            "application": read_application(self.application) if self.application else None,
+            "callers": self.callers,
+            "members": self.members,
+            "holdings": parse_units(self.holdings, "--holding"),
+        }
         if not self.scenario:
-            return {}
+            return asked
         from p2pledger.lab.demo.play import operation_fields
         from p2pledger.lab.demo.scenario import find_scenario, read_scenario
 
         found = read_scenario(find_scenario(self.scenario), operation_fields())
-        return {"brokers": found.brokers, "members": found.members}
+        return asked | {"brokers": found.brokers, "members": [*found.members, *self.members]}
 
 
 def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: int, as_json: bool) -> None:
@@ -239,10 +280,13 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
         "degree": plan.degree or None,
         "rules": plan.rules,
         "start": plan.start,
+        "application": plan.application,
+        "callers": plan.callers,
     }.items():
         if value not in (None, ""):
             arguments += [f"--{option}", str(value)]
     arguments += [f"--set={name}={value}" for name, value in plan.overrides.items()]
+    arguments += [*(f"--member={name}" for name in plan.members), *(f"--holding={text}" for text in plan.holdings)]
     arguments += ["--trace"] if plan.trace else []
     arguments += [] if plan.index is None else ["--index" if plan.index else "--no-index"]
     arguments += ["--no-explorer"] if plan.explorer_port is None else ["--explorer-port", str(plan.explorer_port)]

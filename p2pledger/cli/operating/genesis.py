@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationOption, CallersOption, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, listing, say
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
@@ -53,6 +53,8 @@ def draft(
             "issue securities, and investors connect.",
         ),
     ] = "open",
+    application: ApplicationOption = "",
+    callers: CallersOption = "",
 ) -> None:
     """Write a founding file from the founders' cards. It can be edited until the first founder signs it.
 
@@ -63,6 +65,9 @@ def draft(
     from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
     from p2pledger.client.access.development import resolve_profile_and_engine
     from p2pledger.client.access.founding import FoundingFile
+    from p2pledger.cluster.applications import try_setup
+    from p2pledger.engine.directory.applications import genesis_entry, read_application
+    from p2pledger.primitives.errors import InvalidInput
 
     # The defaults of a founding file never change, so a new file states the safer values.
     safer = {"voted_powers": 1} | (
@@ -75,7 +80,12 @@ def draft(
         if others := sorted(values.keys() - {"members"}):
             warn(f"only the [[members]] of {path} are taken, not {', '.join(others)}")
     head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
-    founding = FoundingFile.make(head, parameters, members)
+    code = read_application(application) if application else None
+    if callers and code is None:
+        raise InvalidInput("--callers needs --application", code="usage")
+    founding = FoundingFile.make(head, parameters, members, genesis_entry(code, callers) if code else None)
+    if code is not None:
+        try_setup(founding.genesis, code)
     confirm(_risks(founding), is_accepted=accept_risk)
     signature = _signature(founding, signer) if signer else None
     write_new(file, founding.annotated_text.encode())
@@ -210,7 +220,9 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     if as_json:
         about = {"file": str(file), "genesis_hash": genesis.hash.hex(), "quorum": quorum, "total_weight": weight}
         access = {setting.subject: setting.effect for setting in settings}
-        emit("p2pledger.genesis/1", {**about, **asdict(founding), "access": access})
+        entry = founding.application
+        named = entry and {"class": entry.name, "hash": entry.digest.hex(), "callers": entry.callers}
+        emit("p2pledger.genesis/1", {**about, **asdict(founding), "access": access, "application": named})
         return
     print(
         listing(
@@ -230,5 +242,7 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
         print(f"finality    {counted(genesis.parameters.finality_depth, 'block')} deep, even without a quorum")
     for setting in settings:
         print(f"{setting.subject:<12}{setting.effect}")
+    if entry := genesis.application:
+        print(f"application {entry.name} {entry.digest.hex()}, called by {entry.callers}")
     print(f"parameters  {', '.join(changed) or 'the defaults'}")
     print(f"genesis     {genesis.hash.hex()}")

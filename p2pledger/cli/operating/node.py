@@ -10,7 +10,7 @@ import typer
 
 from p2pledger.cli.operating.genesis import assemble_network, write_new
 from p2pledger.cli.operating.keys import ModuleOption, TokenOption, token_of
-from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption, MetricsOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, InstitutionOption, JsonOption, MetricsOption
 from p2pledger.cli.output import command, emit, listing, say
 from p2pledger.cli.shared.risks import warn
 
@@ -220,12 +220,14 @@ def run(
     session_key: Annotated[
         bool, typer.Option("--session-key", help="Keep a session key, so that services can read without the node key.")
     ] = False,
+    application: ApplicationsOption = None,
 ) -> None:
     """Run the node until Ctrl-C or SIGTERM. It reports its progress, and anything that it is waiting for."""
     from dataclasses import replace
 
     from p2pledger.client.access.directory import CONFIG_COPY_FILE
     from p2pledger.client.access.institution import Institution
+    from p2pledger.engine.directory.applications import install_applications
     from p2pledger.engine.directory.config import load_config
     from p2pledger.engine.server.foreground import run_in_foreground
     from p2pledger.engine.storage.tables import CHAIN_FILE
@@ -234,6 +236,7 @@ def run(
 
     institution = Institution.load(directory)
     genesis, folder, card = institution.node_genesis(), institution.node_folder, institution.card
+    install_applications(folder, genesis, application)
     if verify and (folder / CHAIN_FILE).exists():
         audit = audit_store(genesis, folder, node_key=bytes.fromhex(card.node_key), name=card.name)
         if audit.findings:

@@ -140,6 +140,7 @@ def compare(
     Example: p2pledger network fork compare p2pledger-cluster/nodes/CCDC p2pledger-cluster/nodes/CSDC
     """
     from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.engine.directory.applications import allow_installed
     from p2pledger.engine.directory.config import GENESIS_FILE
     from p2pledger.engine.storage.tables import CHAIN_FILE
     from p2pledger.oversight.verification.divergence import compare_stores
@@ -151,7 +152,8 @@ def compare(
             raise InvalidInput(f"there is no {path.name} here", where=str(path.parent), hint=hint, code="no_file")
     if one.samefile(other):
         raise InvalidInput("A and B are the same folder", hint="Name the folders of two nodes", code="usage")
-    found = compare_stores(load_genesis(one), one, other)
+    allow_installed(one, genesis := load_genesis(one))
+    found = compare_stores(genesis, one, other)
     if as_json:
         emit("p2pledger.fork.compare/1", {"forked": bool(found.branches), **plain_of(found)})
     elif found.branches:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger._compat.imports import moved_names
-from p2pledger.cli.options import DEFAULT_DIRECTORY, AcceptBlockOption, DirectoryOption, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, AcceptBlockOption, ApplicationsOption, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
@@ -39,15 +39,22 @@ def verify(
         typer.Option("--export", metavar="FOLDER", help="Verify the output of 'report export' instead of stores."),
     ] = None,
     accept_block: AcceptBlockOption = None,
+    application: ApplicationsOption = None,
 ) -> None:
     """Verify stored data offline: checksums, linkage, certificates and signatures. All blocks are re-executed.
 
     Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied first.
     With --certificate a file is checked instead, which needs only the genesis hash.
+    A network with an application needs --application for each version: code in the directory is never run.
     """
     from p2pledger.oversight.verification.stores import DAMAGE_HINT, Audit, audit_directory
     from p2pledger.primitives.errors import InvalidInput
 
+    if application:
+        from p2pledger.client.access.consortium import load_genesis
+        from p2pledger.engine.directory.applications import allow_applications
+
+        allow_applications(load_genesis(directory), application)
     if export is not None:
         from p2pledger.cli.proofs.verify_export import check_export
 

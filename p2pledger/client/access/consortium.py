@@ -24,7 +24,7 @@ from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_p
 from p2pledger.engine.directory.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
@@ -53,6 +53,11 @@ NETWORK_NAME: Final = "joint bond ledger"
 _SEEDED_TIME_MS: Final = 1_451_606_400_000
 """Time of a seeded genesis, 2016-01-01: it is fixed, so that equal seeds give equal networks."""
 MAX_VALIDATORS: Final = 40
+_MARKET_REGISTERS: Final = (
+    Register("CCDC", "CCDC", "Interbank market depository"),
+    Register("CSDC", "CSDC", "Exchange market depository"),
+    Register(BANK, BANK, "Cash accounts"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,14 +69,16 @@ class MemberPlan:
     register: str = ""
 
 
-def validator_names(count: int) -> tuple[str, ...]:
-    """Return CCDC, CSDC, VENUE-A, VENUE-B and so on. Raises InvalidInput unless there are 1 to 40."""
+def validator_names(count: int, *, has_market: bool = True) -> tuple[str, ...]:
+    """Return CCDC, CSDC, VENUE-A and so on, or node-1 and so on. Raises InvalidInput unless there are 1 to 40."""
     if not 1 <= count <= MAX_VALIDATORS:
         raise InvalidInput(
             f"a network cannot have {count} validators",
             why=f"the number must be 1 to {MAX_VALIDATORS}",
             code="bad_validators",
         )
+    if not has_market:
+        return tuple(f"node-{number}" for number in range(1, count + 1))
     venues = [f"VENUE-{chr(65 + i)}" if i < 26 else f"VENUE-{i + 1}" for i in range(max(0, count - 2))]
     return (*DEPOSITORIES, *venues)[:count]
 
@@ -109,12 +116,14 @@ class Consortium:
         rules: int = NEWEST_RULES,
         overrides: Mapping[str, int] | None = None,
         time_ms: int | None = None,
+        application: GenesisApplication | None = None,
+        has_market: bool = True,
     ) -> Consortium:
         """Create the default consortium, with ``members`` added. Each validator is also a member.
 
         ``profile`` defaults to consortium, ``engine`` to the profile's default, and ``parameters`` to values that suit
         this machine. ``rules``: the rules version with which the network begins. ``overrides``: single parameters.
-        ``time_ms``: the time of the genesis.
+        ``time_ms``: the time of the genesis. Without ``has_market`` there are no depositories, bank or brokers.
         """
         from p2pledger.client.access.development import (
             development_parameters,
@@ -126,16 +135,18 @@ class Consortium:
         )
 
         profile, engine = resolve_profile_and_engine(profile, engine)
-        names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
+        names = validator_names(validators, has_market=has_market) if isinstance(validators, int) else tuple(validators)
         for validator in names:
             if "/" in validator or validator.startswith("."):
                 why = "the name is used for the node's directory, so it cannot have a slash or a leading dot"
                 raise InvalidInput(f"{validator!r} is not a valid name for a validator", why=why, code="bad_validators")
-        plans = {depository: MemberPlan(depository, ("depository",)) for depository in DEPOSITORIES}
-        plans[BANK] = MemberPlan(BANK, ("bank",))
+        plans: dict[str, MemberPlan] = {}
+        if has_market:
+            plans = {depository: MemberPlan(depository, ("depository",)) for depository in DEPOSITORIES}
+            plans[BANK] = MemberPlan(BANK, ("bank",))
         for validator in names:
             plans.setdefault(validator, MemberPlan(validator, ("venue",)))
-        for i in range(brokers):
+        for i in range(brokers if has_market else 0):
             plans[f"broker-{i + 1}"] = MemberPlan(f"broker-{i + 1}", ("broker",))
         plans.update({plan.name: plan for plan in members})
 
@@ -157,9 +168,7 @@ class Consortium:
                 Member(plan.name, Policy.of(member_keys[plan.name].public_key), plan.roles) for plan in plans.values()
             ),
             registers=(
-                Register("CCDC", "CCDC", "Interbank market depository"),
-                Register("CSDC", "CSDC", "Exchange market depository"),
-                Register(BANK, BANK, "Cash accounts"),
+                *(_MARKET_REGISTERS if has_market else ()),
                 *(Register(plan.register, plan.name, f"Register of {plan.name}") for plan in members if plan.register),
             ),
             parameters=with_overrides(engine, parameters, overrides) if overrides else parameters,
@@ -168,6 +177,7 @@ class Consortium:
             money=initial_balances(profile, engine, list(plans), node_keys),
             stakes=initial_stakes(engine, list(plans), node_keys),
             rules=rules,
+            application=application,
         ).check()
         return cls(genesis, node_keys, member_keys, seed)
 

@@ -9,6 +9,7 @@ that text, so an error can name the founder and the field that differ.
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
@@ -22,7 +23,7 @@ from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_sma
 from p2pledger.client.access.development import STAKED_ENGINES, resolve_profile_and_engine
 from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals
 from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
+from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication, Member, Money, Register, Stake
 from p2pledger.primitives.chain.parameters import Parameters, reject_vote_only_parameters, unused_parameter_warnings
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
@@ -76,10 +77,15 @@ class FoundingFile:
     stake: int
     parameters: Parameters
     members: tuple[InstitutionCard, ...]
+    application: GenesisApplication | None = None
 
     @classmethod
     def make(
-        cls, head: Mapping[str, Any], parameters: Mapping[str, Any], members: Sequence[InstitutionCard]
+        cls,
+        head: Mapping[str, Any],
+        parameters: Mapping[str, Any],
+        members: Sequence[InstitutionCard],
+        application: GenesisApplication | None = None,
     ) -> FoundingFile:
         """Build a founding file.
 
@@ -109,6 +115,7 @@ class FoundingFile:
             head.get("stake", _INITIAL_STAKE if engine in STAKED_ENGINES else 0),
             replace(usual, **parameters),
             tuple(sorted(members, key=lambda card: card.name)),
+            application,
         )
         founding._check()
         return founding
@@ -134,14 +141,18 @@ class FoundingFile:
 
     @classmethod
     def of(cls, values: Mapping[str, Any], where: str) -> FoundingFile:
-        head = {name: value for name, value in values.items() if name not in ("schema", "parameters", "members")}
+        head = {
+            name: value
+            for name, value in values.items()
+            if name not in ("schema", "parameters", "members", "application")
+        }
         head.setdefault("rules", _DEFAULT_FILE_RULES)
         try:
             if values.get("schema") != _SCHEMA:
                 hint = "Write one with: p2pledger network genesis draft"
                 raise BadConfiguration("this is not a founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
             parameters = TomlTable(values, error=BadConfiguration).get("parameters", dict, {})
-            return cls.make(head, parameters, parse_cards(values, where))
+            return cls.make(head, parameters, parse_cards(values, where), _parse_application(values))
         except InvalidInput as error:
             error.where = where
             raise
@@ -172,7 +183,11 @@ class FoundingFile:
 
     def _format(self, parameters: str) -> str:
         head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _TOP_LEVEL_FIELDS}})
-        return "\n".join([head, "[parameters]\n" + parameters, *(card.toml() for card in self.members)])
+        tables = ["[parameters]\n" + parameters]
+        if entry := self.application:
+            named = {"class": entry.name, "hash": entry.digest.hex(), "callers": entry.callers}
+            tables.append("[application]\n" + toml_lines(named))
+        return "\n".join([head, *tables, *(card.toml() for card in self.members)])
 
     @cached_property
     def genesis(self) -> Genesis:
@@ -193,6 +208,7 @@ class FoundingFile:
                 Stake(genesis_account_id(seat.name), self.stake * seat.weight, seat.key) for seat in seats if self.stake
             ),
             self.rules,
+            application=self.application,
         )
 
     @cached_property
@@ -278,6 +294,17 @@ class FoundingFile:
         for name in sorted(mine.keys() & theirs):
             found += [f"{name}'s {one}" for one in _differences(mine[name], theirs[name])]
         return found
+
+
+def _parse_application(values: Mapping[str, Any]) -> GenesisApplication | None:
+    if "application" not in values:
+        return None
+    given = TomlTable(values, error=BadConfiguration).get("application", dict, {})
+    table = TomlTable(given, label="[application]", error=BadConfiguration).check_keys(("class", "hash", "callers"))
+    name, digest = table.get("class", str, None), table.get("hash", str, None)
+    if not re.fullmatch("[0-9a-f]{64}", digest):
+        table.refuse("hash must be 64 hexadecimal digits")
+    return GenesisApplication(name, bytes.fromhex(digest), table.get("callers", str, "members"))
 
 
 def _differences(found: Mapping[str, Any], expected: Mapping[str, Any]) -> Iterator[str]:

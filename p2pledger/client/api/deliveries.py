@@ -60,7 +60,7 @@ from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
 
@@ -72,9 +72,9 @@ _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
 _OUTCOME_TIMEOUT_S: Final = 10.0
 """A transaction without an outcome after this time is resubmitted."""
-_ACCEPTED_REASONS: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)
+_ACCEPTED_REASONS: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE, *TRIAL_REASONS)
 """The submission codes after which the node will report the transaction's outcome."""
-_UNRECORDED_REASONS: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE)
+_UNRECORDED_REASONS: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE, *TRIAL_REASONS)
 _RETRYABLE_REASONS: Final = (Reason.BUSY, Reason.NOT_READY)
 _PARAMETERS_TABLE: Final = 0
 _FEE_ROW_CURSOR: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
@@ -771,6 +771,8 @@ class ReliableSubmitter(Submissions):
             elif outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
                 deferred += 1
                 self._outcomes.pop(identifier, None)
+            elif not outcome.height and identifier not in self._sent_once:  # Another node may have passed its trial.
+                found[identifier] = replace(outcome, open_until=_decode_body(transactions[identifier]).valid_until)
             else:
                 found[identifier] = await classify_refusal(
                     self, outcome, transactions[identifier], self._outcome_search

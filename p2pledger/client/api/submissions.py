@@ -151,6 +151,8 @@ class Submissions(SharedReads):
         self._outcomes: OrderedDict[bytes, Outcome] = OrderedDict()
         self._unread_messages: deque[Settled] = deque()
         """Reports that are not decoded into outcomes yet, because most clients never ask for them."""
+        self.settled_height = 0
+        """The height of the newest block with a transaction of this client."""
         self._unread_count = 0
         self.max_cached_outcomes = 65_536
         """The maximum number of outcomes kept in memory. Older ones must be looked up."""
@@ -297,6 +299,7 @@ class Submissions(SharedReads):
 
     async def roll_back(self, height: int) -> None:
         await super().roll_back(height)
+        self.settled_height = 0
         self._collect_outcomes(set(), {})
         for identifier in [key for key, outcome in self._outcomes.items() if outcome.height > height]:
             del self._outcomes[identifier]
@@ -335,6 +338,7 @@ class Submissions(SharedReads):
 
     def _publish_outcomes(self, message: Settled) -> None:
         self.seen_height = max(self.seen_height, message.height)
+        self.settled_height = max(self.settled_height, message.height)
         if Reason.BLOCK_FULL in message.codes[1::4]:
             self._deferred_ids.update(
                 (each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL

@@ -21,7 +21,9 @@ from typing import Final
 
 import trio
 
+from p2pledger.client.api.application_results import ProvedValue
 from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.engine.directory.applications import require_application
 from p2pledger.engine.directory.trusted_header import parse_trusted_block
 from p2pledger.engine.ledger.finality import Finality, decode_header
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
@@ -39,7 +41,9 @@ from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
+from p2pledger.market.features.applications.rows import StoreRow
 from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
+from p2pledger.primitives.applications.values import Key, decode_value, encode_key
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
@@ -177,6 +181,26 @@ class LightClient:
             if fault.code != "unknown_holding":
                 raise
             raise InvalidInput(fault.what, code=fault.code) from None  # The node has proved just that.
+
+    async def application_value(self, client: Client, key: Key, *, min_height: int = 0) -> ProvedValue:
+        """Return the value under a key of the application's store, or None as the value if the key is proved absent.
+
+        It waits for a certified state that has this client's own calls, and the block of ``min_height``.
+        """
+        require_application(self.validators.genesis)
+        try:
+            row_key = StoreRow.key(encode_key(key))
+        except (TypeError, ValueError) as error:
+            raise InvalidInput("this is not a key of the store", why=str(error), code="usage") from None
+        self.follow_restores(client)
+        wanted, until_s = max(min_height, client.settled_height), trio.current_time() + RESPONSE_TIMEOUT_S
+        while True:
+            height, row = await self.row(client, StoreRow.table, row_key)
+            if height >= wanted:
+                return ProvedValue(None if row is None else decode_value(StoreRow.decode(row).value), height)
+            if trio.current_time() > until_s:
+                raise RequestFailed(f"no block certifies the state after height {wanted} yet", code="not_ready")
+            await trio.sleep(_PAUSE_S)
 
     async def accept_headers(self, client: Client, headers: Sequence[bytes], certificate: bytes) -> Header:
         """Verify a node's newest header, the first of these. It queries and saves only when a new epoch has begun."""

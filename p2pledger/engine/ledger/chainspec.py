@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 
@@ -30,12 +30,15 @@ class Chainspec:
     """The hash of the founding genesis, by which other ledgers name this one."""
     founders: tuple[str, ...] = field(default=(), repr=False, compare=False)
     """The names of the members in the founding genesis."""
+    application: GenesisApplication | None = field(default=None, repr=False, compare=False)
+    """The application that the genesis names. The state names its version in force."""
 
     @classmethod
     def of(cls, genesis: Genesis, faults: Faults = NO_FAULTS) -> Chainspec:
         constants = genesis.engine, genesis.time_ms, genesis.parameters, genesis.network_id
         founding = genesis.founding.hash, tuple(member.name for member in genesis.founding.members)
-        return cls(*constants, faults, genesis.profile, genesis if genesis.restarts else None, *founding)
+        restarted = genesis if genesis.restarts else None
+        return cls(*constants, faults, genesis.profile, restarted, *founding, genesis.application)
 
     def epoch_of(self, height: int) -> int:
         """Return the Simplex epoch of a height. With L blocks per epoch, epoch e has the heights eL + 1 to (e + 1)L."""

@@ -30,12 +30,14 @@ class Task(Protocol):
 class Fault:
     """A contained fault, for the node's log. It is not part of the state.
 
-    ``item`` is ``transaction``, ``proposal`` or the kind of a task, and ``reference`` identifies it.
+    ``item`` is ``transaction``, ``proposal``, ``application`` or the kind of a task, and ``reference`` identifies it.
+    The ``summary`` of an application's fault has the exception's class and line.
     """
 
     item: str
     reference: bytes
     traceback: str
+    summary: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -148,7 +148,8 @@ def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chain
         return spec
     parameters = parameters_and_terms(state)[0]
     constants = spec.engine, spec.genesis_time_ms, parameters, spec.network_id
-    return Chainspec(*constants, spec.faults, spec.profile, spec.restarted, spec.genesis_hash, spec.founders)
+    founding = spec.genesis_hash, spec.founders, spec.application
+    return Chainspec(*constants, spec.faults, spec.profile, spec.restarted, *founding)
 
 
 def block_gas(spec: Chainspec, terms: CapacityTerms) -> int:

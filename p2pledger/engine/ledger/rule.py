@@ -12,6 +12,7 @@ from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.gas import GasBudget
+from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.activation import FIRST_RULES
@@ -107,6 +108,8 @@ class BlockContext:
     """The state before the block, while a block is executed."""
     prices: dict[Hashable, Any] = field(default_factory=dict, compare=False, repr=False)
     """The prices that this block's scheduled tasks have fixed, and that its later tasks may use again."""
+    application_faults: list[Fault] = field(default_factory=list, compare=False, repr=False)
+    """The exceptions that the application's methods have raised, for the node's log."""
 
     @property
     def as_of_ms(self) -> int:

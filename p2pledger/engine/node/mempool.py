@@ -103,6 +103,11 @@ class CheckedTransactions(Sequence[Candidate | Reason]):
         ids = self._columns.ids
         return [ids[at : at + 32] for at in range(0, len(ids), 32)]
 
+    def accepted(self, limit: int) -> list[tuple[bytes, bytes]]:
+        """Return the id and the bytes of the first ``limit`` transactions, except those that were refused."""
+        ids, rows = self._columns.ids, enumerate(self._rows[:limit])
+        return [(ids[32 * row : 32 * row + 32], self.transactions[at]) for row, at in rows if at not in self.reasons]
+
     def expiry_heights(self) -> list[int]:
         """Return the expiry heights of all transactions. Valid only if none was refused."""
         return list(map(self._columns.valid_until, range(len(self))))

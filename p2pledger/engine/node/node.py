@@ -59,6 +59,7 @@ from p2pledger.engine.node.replay import replay
 from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.engine.node.skipped_time import SkippedTime
+from p2pledger.engine.node.trials import Trials
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
 from p2pledger.primitives.chain.activation import ActivateRules
@@ -158,7 +159,10 @@ class Node:
         )
         self._validator_proofs = ValidatorProofRecorder(archive, self._family)
         urgent = self.application.urgent_operations
-        self._intake = Intake(self, self._family, recovery, urgent, lambda: self._proposals.size_limit.size_bytes)
+        trials = Trials(self, self.application) if genesis.application else None
+        self._intake = Intake(
+            self, self._family, recovery, urgent, lambda: self._proposals.size_limit.size_bytes, trials
+        )
         self.pool = self._intake.pool
         self._progress_reporter = ProgressReporter(self.parameters, self._intake.submissions, self.pool, self.chain)
         builders = self._family.descendant_producers
@@ -670,6 +674,8 @@ class Node:
             sentence = (
                 f"the state after height {parent.block.height} has root {here} here and {there} in a certified block"
             )
+            if self.genesis.application:
+                sentence += ". The application may not be deterministic: see 'p2pledger docs start/applications'"
             self.out.put(Halt("foreign_state_root", sentence))
             entry.executing = True
             return

@@ -12,7 +12,7 @@ twice, clients get the first outcome.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import chain
@@ -21,6 +21,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import TrialRefusal
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.engine.node.archive import Archive, Damaged
 from p2pledger.engine.node.batches import ClientSegment, HeldBatch, Sender
@@ -36,6 +37,7 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 __all__ = ["NO_RULES"]
 
 NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
+_NO_REFUSALS: Final[Mapping[bytes, TrialRefusal]] = MappingProxyType({})
 _SUBMISSION_OVERHEAD_BYTES: Final = 64
 """The bytes charged for each submission and transaction beyond its size, since even empty ones are checked."""
 _DUPLICATE_CODES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
@@ -84,6 +86,11 @@ class SubmissionTracker:
     def waiting_since_ms(self) -> int | None:
         """The arrival time of the oldest unchecked submission; None if there is none, or a check is running."""
         return self._waiting_since_ms if self._waiting and not self.is_checking else None
+
+    @property
+    def pending(self) -> Collection[bytes]:
+        """The transactions that this node has admitted, and that are not final."""
+        return self._pending
 
     @property
     def waiting_count(self) -> int:
@@ -158,9 +165,17 @@ class SubmissionTracker:
         )
 
     def admit(
-        self, handed_in: SubmissionGroup, results: CheckedTransactions, root: Entry, now_ms: int
+        self,
+        handed_in: SubmissionGroup,
+        results: CheckedTransactions,
+        root: Entry,
+        now_ms: int,
+        refusals: Mapping[bytes, TrialRefusal] = _NO_REFUSALS,
     ) -> list[ReportAdmission | ReportFinal]:
-        """Admit the checked transactions to the mempool or refuse them, and answer each submission."""
+        """Admit the checked transactions to the mempool or refuse them, and answer each submission.
+
+        ``refusals`` are those of a trial. An outcome of height 0 follows each, and carries its text.
+        """
         self.is_checking = False
         self._checking_bytes = 0
         answers: list[ReportAdmission | ReportFinal] = []
@@ -169,12 +184,13 @@ class SubmissionTracker:
         for client, request, count in handed_in.submissions:
             end, sender = at + count, handed_in.senders.get(client, client)
             transactions = results.transactions[at:end]
-            if signatures is not None and self.mempool.has_room(sender, sum(map(len, transactions))):
+            is_plain = not refusals or refusals.keys().isdisjoint(transactions)
+            if is_plain and signatures is not None and self.mempool.has_room(sender, sum(map(len, transactions))):
                 self.mempool.add_all(client, transactions, signatures[at:end], now_ms, sender, results.works[at:end])
                 self._pending.update(transactions)
                 answers.append(ReportAdmission(client, request, (0,) * count, 0))
             else:
-                answers += self._admit_each(client, sender, request, results[at:end], root, now_ms)
+                answers += self._admit_each(client, sender, request, results[at:end], root, now_ms, refusals)
             at = end
         return answers
 
@@ -190,7 +206,14 @@ class SubmissionTracker:
         return not root.outcome.version.has_any(Table.REPLAY, checked.replay_keys())
 
     def _admit_each(
-        self, client: int, sender: Sender, request: int, results: Sequence[Candidate | Reason], root: Entry, now_ms: int
+        self,
+        client: int,
+        sender: Sender,
+        request: int,
+        results: Sequence[Candidate | Reason],
+        root: Entry,
+        now_ms: int,
+        refusals: Mapping[bytes, TrialRefusal],
     ) -> list[ReportAdmission | ReportFinal]:
         """Admit or refuse the transactions of one submission individually."""
         codes: list[int] = []
@@ -201,8 +224,12 @@ class SubmissionTracker:
             )
             if reason is Reason.OK:
                 assert isinstance(result, Candidate)
-                self.mempool.add(client, result, now_ms, sender)
-                self._pending.add(result.data)
+                if refusal := refusals.get(result.data):
+                    reason, rules = Reason(refusal.code), ((0, refusal.rule),) if refusal.rule else ()
+                    executed.append(ReportFinal(client, 0, 0, result.id, reason.to_bytes(2, "big") + bytes(2), rules))
+                else:
+                    self.mempool.add(client, result, now_ms, sender)
+                    self._pending.add(result.data)
             codes.append(int(reason))
         retry_after_ms = self._retry_after_ms if Reason.BUSY in codes else 0
         return [ReportAdmission(client, request, tuple(codes), retry_after_ms), *executed]

@@ -12,6 +12,7 @@ import trio
 
 from p2pledger import core
 from p2pledger.engine.application import Application
+from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import (
     NEVER_VOTED_FILE,
     SNAPSHOTS_FOLDER,
@@ -48,6 +49,7 @@ from p2pledger.engine.server.safety_stop import (
 )
 from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.shaper import Shaper
+from p2pledger.engine.server.slow_calls import watch_slow_calls
 from p2pledger.engine.server.snapshots import SnapshotWriter
 from p2pledger.engine.server.startup_repair import repair_at_start
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer
@@ -59,6 +61,7 @@ from p2pledger.engine.storage.salvage import is_vote_log_damage, open_salvaging,
 from p2pledger.engine.storage.scratch import remove_abandoned_scratch
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.applications.code import find_code
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError, leaf_exceptions
@@ -108,6 +111,7 @@ async def _open_once(
     require_no_stop(config.directory)
     remove_abandoned_scratch(config.directory)
     genesis = load_genesis(config.directory)
+    allow_installed(config.directory, genesis)
     trusted_header = load_trusted_header(config.directory, genesis)
     keypair = _load_node_key(config, genesis)
     if genesis.engine == "simplex":
@@ -118,6 +122,9 @@ async def _open_once(
     journal.write("info", "starting", (*who, ("core", core.description())))
     async with AsyncExitStack() as opened:
         opened.push_async_callback(stop_signers, [keypair])
+        if entry := genesis.application:
+            find_code(genesis.network_id, entry.digest, entry.name)  # Other code must not get as far as a vote.
+            opened.enter_context(watch_slow_calls(journal.write))
         has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
         store = await opened.enter_async_context(_open_store(config, genesis, keypair, journal, has_peers))
         signer, unwatched = None, keypair  # Until the node runs, nothing would end an absence of a watched signer.

@@ -17,6 +17,7 @@ import trio
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, application_or_default
+from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import (
     SNAPSHOTS_FOLDER,
     ServerConfig,
@@ -221,6 +222,7 @@ def prune_directory(directory: Path, keep_blocks: int) -> int:
     Raises like ``Store.open`` and ``Pruner.prune``.
     """
     config, genesis = replace(load_config(directory), keep_blocks=keep_blocks).check(), load_genesis(directory)
+    allow_installed(directory, genesis)
     snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     key, name = load_keypair(directory).public_key, "p2pledger node storage prune"
     with Store.open(directory, network_id=genesis.network_id, node_key=key, name=name, fresh=False) as store:

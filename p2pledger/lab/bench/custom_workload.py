@@ -32,6 +32,7 @@ from types import ModuleType
 from typing import Any, Final, TypeAlias
 
 from p2pledger.client.access.consortium import suggest_name
+from p2pledger.lab.bench.application_workload import application_of, script_for
 from p2pledger.lab.load.tape import tape_files
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.lab.load.workload import Request, Setup
@@ -45,6 +46,8 @@ Script: TypeAlias = Callable[[Setup], AsyncGenerator[Request, None]]
 
 def script_of(name: str) -> Script | None:
     """Return the script of this name, or None for any other workload."""
+    if code := application_of(name):
+        return script_for(code)
     module, _, function = name.rpartition(":")
     if not (module and function) or name.startswith(("tape:", "file:")):
         return None
@@ -58,6 +61,8 @@ def digest_of(name: str) -> str:
 
     The digest is empty for a built-in workload. It is also empty for an unreadable one; the run reports that error.
     """
+    if code := application_of(name):
+        return sha256(code.name.encode() + code.digest).hexdigest()
     (kind, _, rest), (module, _, function) = name.partition(":"), name.rpartition(":")
     if not (module and function):
         return ""

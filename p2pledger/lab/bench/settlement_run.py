@@ -37,6 +37,7 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
+from p2pledger.lab.bench.application_workload import application_options
 from p2pledger.lab.bench.capacity_vote import put_in_force, terms_to_vote
 from p2pledger.lab.bench.credit import CreditDesk
 from p2pledger.lab.bench.custom_workload import Script, script_of
@@ -375,6 +376,9 @@ async def run_plan(
     members = (
         [VENUE, *REGULATORS] if plan.workload == MARKET else [VENUE] * (plan.workload in (*_DESKS, ORDERS, OWN_SIDES))
     )
+    # A script finds the sample assets, as in 'cluster up'.
+    options: dict[str, Any] = {"members": members, "opening": script is not None}
+    options |= application_options(plan.workload, count)
     progress.say(f"starting {plan.validators} validators")
     with TemporaryFolder("p2pledger-bench-", plan.disk or None) as beside:
         network = beside.path / "network.toml"
@@ -384,15 +388,14 @@ async def run_plan(
             seed=plan.seed,
             directory=beside.path / "cluster",
             brokers=len(BROKERS),
-            members=members,
             parameters=plan.cluster_parameters(),
             engine=plan.engine,
             network=network if plan.network else None,
             trace=plan.trace or plan.stages,
             degree=plan.degree,
-            opening=script is not None,  # A script finds the sample assets, as in 'cluster up'.
             index=plan.has_index,
             rules=rules,
+            **options,
         )
         return await _run_on(cluster, plan, count, source, script, progress, meanwhile, signature_folder, ends_early)
 

@@ -121,6 +121,8 @@ class Tally:
             pairs = list(zip(moments, ended.codes, strict=True))
             for code, count in Counter(code for due_s, code in pairs if code and due_s >= warmup_s).items():
                 self.rejected[_title(code)] += count
+                if code == Reason.APPLICATION_REJECTED:  # It is an answer of the workload's own rules.
+                    self.expected[_title(code)] += count
             moments = [due_s for due_s, code in pairs if not code]
         self.committed += len(moments)
         if warmup_s <= ended_s < self._seconds:

@@ -41,6 +41,7 @@ class Orders:
     business: bool | None = None
     rules: int | None = None
     real_storage: bool = False
+    application: str = ""
 
 
 @dataclass(frozen=True, slots=True)

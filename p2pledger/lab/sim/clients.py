@@ -141,7 +141,7 @@ class Client:
                         self._end(order, code)
                 if later:
                     self.world.after(retry_after_ms * 1_000, lambda: self._submit_again(session, tuple(later)))
-            case Settled(height, _, ids, codes):
+            case Settled(height, _, ids, codes) if height:  # At height 0 it only explains a refusal.
                 for index in range(len(codes) // 4):
                     name, outcome = ids[32 * index : 32 * index + 32], codes[4 * index : 4 * index + 4]
                     code, operation = int.from_bytes(outcome[:2], "big"), int.from_bytes(outcome[2:], "big")

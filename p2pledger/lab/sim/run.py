@@ -12,19 +12,21 @@ import weakref
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import zip_longest
 from typing import Final, TextIO
 
 import msgpack
 
+from p2pledger.engine.directory.applications import read_application
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, SpareCoresSet
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.lab.sim.application import ApplicationMarket, WakeUps, check_application, for_application
 from p2pledger.lab.sim.business import Plan
 from p2pledger.lab.sim.byzantine import TWINS, disguise
 from p2pledger.lab.sim.byzantine.forgers import RetiredVoter
@@ -615,16 +617,30 @@ def run_seed(
     business: bool | None = None,
     real_storage: bool = False,
     rules: int | None = None,
+    application: str = "",
 ) -> Outcome:
-    """Run and check the scenario of a seed."""
+    """Run and check the scenario of a seed. With ``application``, a "FILE:CLASS", its workload is the load."""
     scenario = Scenario.draw(
         seed,
         seconds,
         engine=engine,
         beyond=beyond,
         plant=plant,
-        business=business,
+        business=bool(business) if application else business,
         real_storage=real_storage,
         rules=rules,
     )
-    return run_scenario(scenario, transcript, topology=topology)
+    if not application:
+        return run_scenario(scenario, transcript, topology=topology)
+    scenario, code = for_application(scenario), read_application(application)
+    market = ApplicationMarket(scenario, code)
+    wake_ups: list[WakeUps] = []
+
+    def start_wake_ups(run: Run) -> Business:
+        wake_ups.append(WakeUps(run.world, scenario, market))
+        return wake_ups[0]
+
+    outcome = run_scenario(scenario, transcript, topology=topology, market=market, business=start_wake_ups)
+    found = check_application(market.genesis, code, wake_ups[0].world.evidence)
+    # The other violations of such a run only follow from these.
+    return replace(outcome, violations=tuple(Violation(seed, *each) for each in found) or outcome.violations)

@@ -15,12 +15,14 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
 from p2pledger.market.conditions.pools import require_no_pool_account
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication
 from p2pledger.primitives.market.programs import PROGRAM_OPERATIONS
 from p2pledger.primitives.reasons import Reason
 
 _PROGRAM: Final = int(AccountFlag.PROGRAM)
-_OWN_OPERATIONS: Final = frozenset(kind.code for kind in PROGRAM_OPERATIONS)
+_OWN_OPERATIONS: Final = frozenset(kind.code for kind in PROGRAM_OPERATIONS) | {CallApplication.code}
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +73,9 @@ def partition_program_accounts(books: Books, accounts: Iterable[bytes]) -> tuple
 class ProgramGuard:
     """Lets only a program's code, and after its end its heir, use the units in its account.
 
-    asks        when units leave a program's account
+    An application's account is protected alike. It also refuses a plain transfer, of which its code would not learn.
+
+    asks        when units leave a program's account, or enter the application's
     refuses     program_account
     """
 
@@ -83,7 +87,8 @@ class ProgramGuard:
             raise Refused(Reason.PROGRAM_ACCOUNT)
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
-        pass
+        if movement.target == APPLICATION_ACCOUNT and movement.operation == Transfer.code:
+            raise Refused(Reason.PROGRAM_ACCOUNT, "pay the application with a call")
 
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
         pass

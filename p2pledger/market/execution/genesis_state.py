@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from p2pledger import core
+from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.genesis_rows import genesis_branch
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.claims import Claim, Trusted, topic_key
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
+from p2pledger.market.features.applications.lifecycle import found_application
 from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
@@ -32,6 +34,10 @@ def genesis_state(genesis: Genesis) -> core.Version:
             branch.put(Table.LOOKALIKES, key, Lookalike(NameKind.PARTY, member.name, member.account).encode())
     if genesis.parameters.starts_closed:
         _close_reading(branch, genesis)
+    if genesis.application:
+        books = Books(branch)
+        found_application(books, genesis)
+        books.post(branch)
     return branch.commit()
 
 

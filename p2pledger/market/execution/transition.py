@@ -34,6 +34,8 @@ trace that it can leave.
 From rules version 5 on, an unexpected error in rule 4 or 6 refuses the transaction with ``internal_fault``, unless it
 has to stop the node (``containment.py``).
 
+The state names the code of a network's application, which the process must have (``applications/code.py``).
+
 Nothing here reads a clock: header and chainspec are arguments. A parent version is only read; a failure during
 execution drops the branch and leaves the parent unchanged. No block with a valid header can cause one.
 """
@@ -78,6 +80,7 @@ from p2pledger.market.execution.plain_trades import conclude_plain_trade
 from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import REPEAT_REFUSALS, Surcharges
+from p2pledger.market.features.applications.rules import forget_results, open_caller_account
 from p2pledger.market.features.approvals.rules import clerk_account
 from p2pledger.market.features.confidential.legs import verify_ahead
 from p2pledger.market.features.drafts.rules import require_concerned, signed_before
@@ -177,6 +180,8 @@ def _execute(
             forget_keys(branch, place, limit or _MAX_FORGOTTEN, has_transactions=any(each.count for each in batches))
         if place.has(Gate.FIRMS_MATCH):
             forget_trade_keys(branch, limit or _MAX_FORGOTTEN)
+        if spec.application:
+            forget_results(branch, place, limit or _MAX_FORGOTTEN)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
             execute_restart(parent, branch, restart, spec.restarted)
         due = run_due(branch, place, in_bulk=in_bulk)
@@ -271,7 +276,7 @@ def _execute(
         version = branch.commit()
     version = wake_queues(parent, version, place)
     version, index_faults = update_indexes(CATALOGUE.indexes, parent, version, place, in_bulk=in_bulk)
-    faults.found.extend(index_faults)
+    faults.found.extend([*index_faults, *place.application_faults])
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else NO_RULES
@@ -380,6 +385,12 @@ def rehearse(
     return results
 
 
+def try_transaction(version: core.Version, signed: SignedTransaction, place: BlockContext) -> tuple[Receipt, str]:
+    """Return a transaction's receipt and refusing rule on this state. Unlike ``simulate``, it runs no tasks first."""
+    receipt, _, _, rule = _execute_one(version, signed, place, None, _Faults([], core_declines=True))
+    return receipt, rule
+
+
 @dataclass(frozen=True, slots=True)
 class _Faults:
     """Collects the unexpected errors in a block that were turned into refusals instead of stopping the node.
@@ -438,9 +449,11 @@ def _execute_one(
             return refused(Reason.FEE_TOO_LOW)
         fee = 0
 
-    # Rule 4: authority, on the state before the transaction: nothing has been written into these books yet.
+    # Rule 4: authority, on the state before the transaction: these books have nothing yet but a new caller's account.
     books = Books(state)
     books.signed = signed
+    if place.spec.application and place.spec.application.is_open:
+        open_caller_account(books, signed)
     try:
         reason, at, rule = _judge_authority(books, signed, place)
     except Exception as error:

@@ -106,6 +106,8 @@ class DueKind(IntEnum):
     APPROVAL_EXPIRY = 230
     FORGET_BOOKING = 233
     FORGET_TRADE_LIST = 234
+    WAKE_APPLICATION = 244
+    UPGRADE_APPLICATION = 245
 
 
 @dataclass(frozen=True, slots=True)

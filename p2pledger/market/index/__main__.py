@@ -26,6 +26,7 @@ if __name__ == "__main__":
 import trio
 
 from p2pledger import core
+from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import OBSERVER
@@ -148,6 +149,7 @@ async def _run(directory: Path, node_port: int, feed: FeedReader | None, priorit
         pace = _Pace()
         nursery.start_soon(pace.follow_node, feed)
         config, genesis, keypair = load_config(directory), load_genesis(directory), load_keypair(directory)
+        allow_installed(directory, genesis)
         keypair.unlock()
         finals = FinalBlockReader(directory, genesis.network_id, keypair.public_key)
         index = Index(directory / INDEX_FOLDER, genesis.network_id)

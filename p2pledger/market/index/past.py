@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -95,6 +96,7 @@ class Past:
     def beside(cls, directory: Path) -> Past:
         """Open a node's index from another process. Raises StorageFailed ``no_index`` if the directory has none."""
         genesis, key = load_genesis(directory), load_keypair(directory).public_key
+        allow_installed(directory, genesis)
         index = IndexReader(directory / INDEX_FOLDER, genesis.network_id)
         try:
             return cls(genesis, key, FinalBlockReader(directory, genesis.network_id, key), index)

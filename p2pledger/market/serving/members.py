@@ -9,6 +9,8 @@ admits the keys of all accounts, with a member's rights.
 
 An invited account is a guest too, while a member's open draft would register it: its holder must connect to sign that
 draft. This gives members no new power, because a member can already admit any key through its own policy.
+
+If anyone may call the network's application, every key connects as a client.
 """
 
 from __future__ import annotations
@@ -42,12 +44,13 @@ class Members:
     def __init__(self, genesis: Genesis, *, serves_parties: bool) -> None:
         self._serves_parties = serves_parties
         self._keys = MemberKeys.of(genesis)
+        self._admits_any_client = genesis.application is not None and genesis.application.is_open
 
     def refusal(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
         """Return None if this caller is admitted, else the code and the sentence of a refusal."""
         books = Books(state)
         refusal: tuple[str, str] = NON_MEMBER_REFUSAL
-        if is_reader(books, key):
+        if is_reader(books, key) or (is_client and self._admits_any_client):
             return None
         for member in self._keys.members_with(books, key, name):
             if is_client or not is_expelled(books, member):

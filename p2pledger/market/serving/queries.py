@@ -20,6 +20,7 @@ from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import rehearse, simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.accounts.markers import sees_marker
+from p2pledger.market.features.applications.views import QUERY_VIEW
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow
@@ -36,6 +37,7 @@ from p2pledger.primitives.codec import U64_MAX, Fields, decode_trusted, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import verify
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import SUSPENDED_POLICY
@@ -368,9 +370,11 @@ def _runs_programs(query: Query, final: FinalState) -> bool:
     """Return whether answering a query may run a program on the ledger."""
     first = query.arguments[0] if query.arguments else None
     if query.kind == "view":
-        return first in trials.VIEWS
+        return first in trials.VIEWS or first == QUERY_VIEW
     if query.kind != "simulate" or not isinstance(first, bytes):
         return False
+    if final.genesis.application:
+        return True
     state = final.final_version
     if state.count(Table.PROGRAMS) and (next_due_ms(state) or U64_MAX) <= final.final_block.header.time_ms + 1:
         return True  # Wake-ups may run first.
@@ -403,7 +407,7 @@ def _simulation(final: FinalState, fields: Fields, reader: Reader) -> Callable[[
 def _rehearsal(final: FinalState, fields: Fields, reader: Reader) -> tuple[Callable[[], answers.RehearsalAnswer], int]:
     """Prepare the execution of several transactions on the newest final state, and estimate its cost in microseconds.
 
-    Signatures are needed as in a simulation. Programs are refused, because the node could not pause them.
+    Signatures are needed as in a simulation. Programs and applications are refused: the node could not pause them.
     """
     items = fields.array("transactions", most=answers.MAX_REHEARSED)
     time_ms = max(fields.integer("time_ms", most=_LATEST_MS), final.final_block.header.time_ms + 1)
@@ -417,7 +421,9 @@ def _rehearsal(final: FinalState, fields: Fields, reader: Reader) -> tuple[Calla
         for data in encoded:
             give_way()
             signed = SignedTransaction.decode(data, limit_bytes=final.genesis.parameters.max_transaction_bytes)
-            if signed.transaction.valid_until or gas_limit_of(signed.transaction.operations):
+            operations = signed.transaction.operations
+            has_call = any(type(each) is CallApplication for each in operations)
+            if signed.transaction.valid_until or has_call or gas_limit_of(operations):
                 raise NoAnswer("bad_arguments", "a rehearsed transaction has a valid_until of 0, and runs no program")
             if not (reader.reads_all or _is_signed(data, final)):
                 raise reader.refusal("the rehearsal of a transaction that others have not signed")

@@ -135,6 +135,7 @@ enum {
     GATE_CLOSE_OUT_VALUES = 9,
     GATE_FAILING_MEMBER_IS_SURETY = 9,
     GATE_BUNDLES = 9,
+    GATE_APPLICATIONS = 9,
 };
 
 /* Operations. */
@@ -397,6 +398,8 @@ enum {
     DUE_APPROVAL_EXPIRY = 230,
     DUE_FORGET_BOOKING = 233,
     DUE_FORGET_TRADE_LIST = 234,
+    DUE_WAKE_APPLICATION = 244,
+    DUE_UPGRADE_APPLICATION = 245,
 };
 
 /* The kind of the rows of parked tasks. */

@@ -2298,6 +2298,18 @@ static const struct field FIELDS_222_0[] = {
 };
 static const struct schema SCHEMAS_222[] = {{FIELDS_222_0, 5, 4, 0}, {NULL, 0, 0, 0}};
 
+/* call_application */
+static const struct field FIELDS_223_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 64},
+    {FIELD_BYTES, 0, 0, 32768},
+    {FIELD_LIST, 3, 0, 8},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_223[] = {{FIELDS_223_0, 9, 4, 0}, {NULL, 0, 0, 0}};
+
 /* earmark */
 static const struct field FIELDS_225_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2909,6 +2921,7 @@ static const struct schema *const SCHEMAS[] = {
     [220] = SCHEMAS_220,
     [221] = SCHEMAS_221,
     [222] = SCHEMAS_222,
+    [223] = SCHEMAS_223,
     [225] = SCHEMAS_225,
     [226] = SCHEMAS_226,
     [227] = SCHEMAS_227,

@@ -10,6 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, build_validator_proof, check_finality
 from p2pledger.engine.server.anchor import headers_to_certificate, stored_validator_proofs
 from p2pledger.engine.server.store_copies import readable_store_directory
@@ -32,6 +33,7 @@ def finality_in(genesis: Genesis, folder: Path, node_key: bytes, height: int) ->
         if (proof := _recorded(genesis, folder, node_key, height)) is not None:
             check_finality(proof.encode(), genesis.hash)
             return proof
+    allow_installed(folder, genesis)
     with (
         readable_store_directory(folder, _HOLDER) as path,
         Store.open_read_only(path, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store,

@@ -20,6 +20,7 @@ from time import perf_counter
 from typing import Self
 
 from p2pledger import core
+from p2pledger.engine.directory.applications import Applications, allow_applications
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -144,12 +145,14 @@ class Chain:
 
     It validates and executes blocks as a node does, under any engine. It does not check that a block is final, nor
     compare its time with a clock. ``proposer`` is the node key of a Simplex validator, which only ``build`` needs.
+    ``application`` is "FILE:CLASS" for a genesis that names one, or a list of its versions.
 
     One thread at a time may call ``execute``. Give each thread a ``copy``. Raises BadConfiguration for a bad genesis.
     """
 
-    def __init__(self, genesis: Genesis, proposer: Keypair | None = None) -> None:
+    def __init__(self, genesis: Genesis, proposer: Keypair | None = None, *, application: Applications = None) -> None:
         require_type("genesis", genesis, Genesis, "For a genesis.bin, use Genesis.decode(path.read_bytes())")
+        allow_applications(genesis, application)
         first = genesis_step(genesis)
         self.genesis = genesis
         self._proposer = proposer

@@ -8,6 +8,7 @@ It is stored and hashed as canonical MessagePack (docs/reference/protocol/blocks
 
 Where the first block is executed by later rules than those of version 1, the array has version 2 and the rules version
 at its end. With accepted restarts (``restarts.py``) it is ``[3, bytes(founding genesis), [restart, ...]]``.
+A genesis with an application has version 4, and ``[class, hash, callers]`` after the rules version.
 
 Accounts get the identifier of their name; assets and supply come later, by transactions. Native money, in which fees
 are paid and which is staked, is there from the beginning or earned with blocks.
@@ -42,7 +43,17 @@ from p2pledger.primitives.hashing import GENESIS_TAG, tagged_hash
 from p2pledger.primitives.names import account_of_key, genesis_account_id, register_code
 from p2pledger.primitives.policies import Policy
 
-__all__ = ["ENGINES", "PROFILES", "ROLES", "Genesis", "Member", "Money", "Register", "Stake", "default_engine"]
+__all__ = [
+    "ENGINES",
+    "PROFILES",
+    "ROLES",
+    "Genesis",
+    "Member",
+    "Money",
+    "Register",
+    "Stake",
+    "default_engine",
+]
 
 PROFILES: Final = ("public", "private", "consortium")
 ENGINES: Final = ("simplex", "pow", "pos", "dpos", "poa")
@@ -69,6 +80,8 @@ _MAX_LEGACY_NAME_BYTES: Final = 64
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _FORMAT_WITH_RESTARTS: Final = 3
 """The format version of an encoded genesis that has restarts."""
+_FORMAT_WITH_APPLICATION: Final = 4
+CALLERS: Final = ("members", "anyone")
 
 
 def default_engine(profile: str) -> str:
@@ -120,6 +133,20 @@ class Stake:
     key: bytes
 
 
+@dataclass(frozen=True, slots=True)
+class GenesisApplication:
+    """The first version of a network's application: its class, the SHA-256 of its file, and who may call it."""
+
+    name: str
+    digest: bytes
+    callers: str = "members"
+
+    @property
+    def is_open(self) -> bool:
+        """Whether any key may connect as a client, and call."""
+        return self.callers == "anyone"
+
+
 @dataclass(frozen=True)
 class Genesis:
     """The founding configuration of a network. Equal values give equal hashes. Call ``check`` before use."""
@@ -138,6 +165,8 @@ class Genesis:
     """The rules version by which the first block is executed."""
     restarts: tuple[Restart, ...] = ()
     """The restarts that the holder of this genesis has accepted, oldest first."""
+    application: GenesisApplication | None = None
+    """The application that the validators run. Without one, they run no code but the ledger's."""
 
     def check(self) -> Genesis:
         """Raise BadConfiguration, naming the entry, if the genesis is inconsistent."""
@@ -196,7 +225,22 @@ class Genesis:
                     f"register {register.code} is kept by {register.depository!r}, who is not a member"
                 )
         self._check_money()
+        self._check_application()
         return self
+
+    def _check_application(self) -> None:
+        if (entry := self.application) is None:
+            return
+        if not Gate.APPLICATIONS.applies(self.rules):
+            raise BadConfiguration(f"an application needs rules version {Gate.APPLICATIONS.since}, not {self.rules}")
+        if entry.callers not in CALLERS:
+            raise BadConfiguration(f"callers must be {' or '.join(CALLERS)}, not {entry.callers!r}")
+        if not (
+            entry.name.isascii() and entry.name.isidentifier() and len(entry.name) <= 64 and len(entry.digest) == 32
+        ):
+            raise BadConfiguration("an application must be named by a class and a hash of 32 bytes")
+        if entry.is_open and (self.parameters.starts_closed or self.parameters.party_access):
+            raise BadConfiguration("a network that anyone may call cannot set starts_closed or party_access")
 
     def _check_money(self) -> None:
         priced = self.parameters.least_fee or self.parameters.block_reward
@@ -296,9 +340,10 @@ class Genesis:
                 (_FORMAT_WITH_RESTARTS, self.founding.encode(), [restart.values() for restart in self.restarts])
             )
         later = Gate.VERSION_IN_GENESIS.applies(self.rules)
+        entry = self.application
         return encode(
             [
-                2 if later else 1,
+                _FORMAT_WITH_APPLICATION if entry else 2 if later else 1,
                 self.name,
                 self.profile,
                 self.engine,
@@ -310,6 +355,7 @@ class Genesis:
                 [[entry.account, entry.amount] for entry in self.money],
                 [[stake.account, stake.amount, stake.key] for stake in self.stakes],
                 *([self.rules] if later else []),
+                *([[entry.name, entry.digest, entry.callers]] if entry else []),
             ]
         )
 
@@ -330,8 +376,10 @@ class Genesis:
 
     @classmethod
     def _decode_founding(cls, data: bytes, values: object) -> Genesis:
-        later = type(values) is tuple and values[:1] == (2,)
-        entry = Fields(values, what="genesis", count=12 if later else 11, version=2 if later else 1)
+        has_application = type(values) is tuple and values[:1] == (_FORMAT_WITH_APPLICATION,)
+        later = has_application or (type(values) is tuple and values[:1] == (2,))
+        version = _FORMAT_WITH_APPLICATION if has_application else 2 if later else 1
+        entry = Fields(values, what="genesis", count=11 + later + has_application, version=version)
         name, profile, engine = (
             entry.text("name", most=64),
             entry.text("profile", most=32),
@@ -381,6 +429,10 @@ class Genesis:
             tuple(stakes),
             entry.integer("rules") if later else FIRST_RULES,
         )
+        if has_application:
+            item = Fields(entry.array("application", most=3), what="application", count=3)
+            named = item.text("name", most=64), item.binary("digest", 32), item.text("callers", most=16)
+            genesis = replace(genesis, application=GenesisApplication(*named))
         genesis.check()
         if genesis.encode() != data:
             # Its hash would depend on who reads it: validators stand in the order of their keys, roles are texts.

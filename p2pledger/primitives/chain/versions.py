@@ -209,6 +209,8 @@ class Gate(Enum):
 
     BUNDLES = 9, "Up to 256 independent transactions can share one signature."
 
+    APPLICATIONS = 9, "A genesis can name a Python application, which the validators run and a vote can upgrade."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

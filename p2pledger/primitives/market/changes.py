@@ -400,6 +400,20 @@ class ForceVotes(Change):
     trades: Annotated[tuple[Reference, ...], within(1, 100), ASCENDING]
 
 
+@dataclass(frozen=True, slots=True)
+class UpgradeApplication(Change):
+    """Switches the network's application to the class ``name`` in the file with the SHA-256 ``digest``.
+
+    A node that has not installed that file stops when the upgrade takes effect.
+    """
+
+    code = 25
+    asks = (Question.RULES,)
+    rules_version = 9
+    name: _Name
+    digest: Digest
+
+
 _CHANGE_TYPES: Final[tuple[type[Change], ...]] = (
     SetParameter,
     AdmitMember,
@@ -425,6 +439,7 @@ _CHANGE_TYPES: Final[tuple[type[Change], ...]] = (
     LinkLedger,
     UnlinkLedger,
     ForceVotes,
+    UpgradeApplication,
 )
 CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _CHANGE_TYPES}
 """The kinds of change, by code."""

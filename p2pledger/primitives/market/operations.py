@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.primitives.market.actions import ACTION_OPERATIONS
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
@@ -97,6 +98,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *BALLOT_OPERATIONS,
     # Programs, from 217.
     *PROGRAM_OPERATIONS,
+    # Applications, 223.
+    CallApplication,
     # Trades across ledgers, from 225.
     *CROSS_LEDGER_OPERATIONS,
     # Approval requests, from 231.

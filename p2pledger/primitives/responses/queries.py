@@ -54,7 +54,15 @@ PRIORITY_READS_QUERY: Final = "priority_reads"
 CLOCK_QUERY: Final = "clock"
 BLOCK_AGES_QUERY: Final = "block_ages"
 MAX_BLOCK_AGES: Final = 1_024
-SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order", "key_uses", "live_key_uses", "sub_accounts")
+SMALL_VIEWS: Final = (
+    "signers",
+    "book_terms",
+    "trading_order",
+    "key_uses",
+    "live_key_uses",
+    "sub_accounts",
+    "application_result",
+)
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 
 _Name: TypeAlias = Annotated[str, within(0, 64)]

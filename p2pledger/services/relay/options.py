@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import date
 from pathlib import Path
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.engine.directory.applications import ApplicationSource
 from p2pledger.primitives.chain.parameters import Parameters
 
 
@@ -15,7 +16,7 @@ class ClusterOptions(TypedDict, total=False):
 
     validators: int | Sequence[str] | None
     brokers: int
-    members: Sequence[MemberPlan]
+    members: Sequence[MemberPlan | str]
     parameters: Parameters | None
     profile: str
     engine: str
@@ -29,3 +30,7 @@ class ClusterOptions(TypedDict, total=False):
     index: bool | str | None
     overrides: Mapping[str, int] | None
     start: str | date | None
+    application: ApplicationSource | None
+    callers: str
+    holdings: Mapping[str, int] | None
+    snapshot_every: int | None

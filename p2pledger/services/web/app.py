@@ -20,6 +20,7 @@ from starlette.types import ASGIApp
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web import (
+    applications,
     approvals,
     attention,
     books,
@@ -81,6 +82,7 @@ RESOURCES: Final = (
     *contracts.RESOURCES,
     *repos.RESOURCES,
     *programs.RESOURCES,
+    *applications.RESOURCES,
     *proposals.RESOURCES,
     *attention.RESOURCES,
     *messages.RESOURCES,

@@ -12,12 +12,14 @@ from typing import Annotated, Any, Final
 from p2pledger import core
 from p2pledger.client.access.directory import clocks_ahead_ms
 from p2pledger.market.serving.contents import concerns
+from p2pledger.primitives.applications.notation import call_text
 from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.notation.operations import Names, format_operation_fields
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.idempotency import KeyUses
@@ -225,7 +227,17 @@ def _line(look: ReadContext, codes: bytes, rules: Mapping[int, str], index: int,
 
 def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[OperationLine, ...]:
     """Convert operations to their names and readable fields."""
-    return tuple([OperationLine(operation_name(type(one)), format_operation_fields(one, names)) for one in operations])
+
+    def name_of(account: bytes) -> str:
+        return names.name_of(account) or account.hex()
+
+    lines = []
+    for operation in operations:
+        fields = format_operation_fields(operation, names)
+        if isinstance(operation, CallApplication):
+            fields["call"] = call_text(operation.method, operation.arguments, name_of)
+        lines.append(OperationLine(operation_name(type(operation)), fields))
+    return tuple(lines)
 
 
 def once(look: ReadContext, account: Account, key: Annotated[str, within(1, 1_024)]) -> KeyUses:

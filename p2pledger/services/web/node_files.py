@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
 from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.network.admission import Admission
@@ -40,6 +41,7 @@ class Shelf:
     def __init__(self, directory: Path, *, members_only: bool = False) -> None:
         """Open a node's files. Raises StorageFailed ``no_index`` if the node has not created its index."""
         self.config, self._genesis = load_config(directory), load_genesis(directory)
+        allow_installed(directory, self._genesis)
         self.network_id = self._genesis.network_id
         self._node_key = load_keypair(directory).public_key
         self.members_only = members_only

@@ -79,6 +79,7 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     assert set(after["views"]) == set(VIEWS)
     unplayed = {"identifiers", "proposal", "posted_draft", "approval", "contract", "contract_with_progress", "draw"}
     unplayed.add("affirmation")  # No side waits at the end of a day.
+    unplayed |= {"application", "application_events", "application_query"}  # Its genesis names none.
     refused = {name for name, view in after["views"].items() if view["refusal"]}
     assert refused == {*unplayed, "hash_lock", "reorganisation"}  # The split of day 10 has retired.
     read = {name: view["rows"] - before["views"][name]["rows"] for name, view in after["views"].items()}

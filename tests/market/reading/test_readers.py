@@ -282,6 +282,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "cap_table_records": (company.ISSUER, 0, b""),
         "option_grants": (company.ISSUER, 0, b""),
         "grant_vesting": (company.ISSUER, "EC-1", 0),
+        "application_query": ("any", b""),  # applications/test_calls.py asks in a network that has one
+        "application_events": (0,),
         "income": (ALICE,),
         "outturns": (ALICE, b""),
         "repos": (ALICE, b""),
@@ -317,7 +319,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         assert ALICE not in answer, name
         assert BOB not in answer, name
         of_others = ("investor", "look_through", "book_orders", "traders", "ballots", "cap_table_journal")
-        of_others += ("program_storage", "program_trace")
+        of_others += ("program_storage", "program_trace", "application_")
         of_others += ("rscoin_entries", "rscoin_redemption")
         if not name.startswith(of_others) and name != "cross_trade":
             assert (name, "alice") in told, name

@@ -11,7 +11,7 @@ from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema import forms
 from p2pledger.primitives.schema.forms import Operation
 
@@ -20,6 +20,7 @@ BEYOND = {
     Reason.INTERNAL_FAULT: "a fault fails the walk",
     Reason.ALLOWANCE_EXCEEDED: "a program sees it as a revert, so receipts have it as their rule",
     Reason.TOO_MANY_REFUSALS: "it takes over a thousand refusals of one party",
+    **dict.fromkeys((Reason.NO_APPLICATION, *TRIAL_REASONS), "the walk has no application, and makes no call"),
     Reason.BLOCK_FULL: "work is not counted on the stages, so only a busy order book gives it",
 }
 """Reasons of receipts that no walk can meet, and why."""
@@ -71,6 +72,8 @@ class Tally:
         # Parked tasks and detached record dates exist only after a fault, which fails the walk.
         names = [operation_name(kind) for kind in OPERATIONS.values() if kind not in FAULT_OPERATIONS]
         tasks = [kind.name.lower() for kind in DueKind if kind is not DueKind.RECORD_DATE and kind not in _PAGED]
+        names.remove("call_application")  # The simulator runs applications (tests/lab/sim/test_application.py).
+        tasks = [name for name in tasks if not name.endswith("_application")]
         lacking = [f"operation {name}" for name in names if not self.succeeded[name]]
         lacking += [f"scheduled task {name}" for name in tasks if not self.worked[name]]
         return lacking + [f"reason {title}" for title in _WANTED if not self.refused[title]]

@@ -74,6 +74,8 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
             continue  # This market has no confidential pool: see browser/test_pools.py.
         if path.endswith(("/rscoin", "/rscoin_entries", "/rscoin_redemption")):
             continue  # This market has no RSCoin: see browser/test_rscoin.py.
+        if "/application" in path:
+            continue  # This market has no application: see test_applications.py.
         if path.endswith("/affirmation"):
             continue  # No side waits for this party: see browser/test_desk.py.
         if path.endswith("/restrictions"):

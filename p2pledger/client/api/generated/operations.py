@@ -320,6 +320,15 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Enters a competitive bid in an auction by yield or discount rate, and sets the money aside."""
+    def call_application(
+        self, /, *,
+        by: str | bytes,
+        method: _Number,
+        arguments: str | bytes | None = None,
+        payments: str | Sequence[_Record] | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Calls a method of the application that the genesis names."""
     def call_program(
         self, /, *,
         by: str | bytes,

@@ -124,6 +124,7 @@ SIGNER_FIELDS: dict[int, tuple[str, ...]] = {
     220: ("by",),  # wake_program
     221: ("by",),  # grow_program
     222: ("by",),  # sweep_program
+    223: ("by",),  # call_application
     226: ("by",),  # refuse_trade
     231: ("by",),  # request_approval
     232: ("by",),  # add_approval_step

@@ -136,7 +136,7 @@ class Books:
     def __init__(self, genesis: bytes) -> None:
         fields = unpack(genesis)
         _, _, self.profile, engine, time_ms, parameters, validators, members, registers, money, stakes = fields[:11]
-        self.rules_version = fields[11] if fields[0] == 2 else 1
+        self.rules_version = fields[11] if fields[0] in (2, 4) else 1
         genesis_hash = digest(b"p2pl.ge1", genesis)
         self.network = genesis_hash[:8]
         self.engine, self.genesis_time_ms, self.parameters = engine, time_ms, parameters
@@ -690,7 +690,7 @@ def replay(evidence: Evidence) -> History:
     start = [1, books.network, 0, 0, 0, genesis_hash, genesis_time_ms, bytes(32), list_root([])]
     parent = digest(b"p2pl.bl1", pack([*start, bytes(32), bytes(32), seats, books.rules_version, b""]))
     parent_time_ms, parent_view = genesis_time_ms, 0
-    state_root, receipts_root = books.root(), list_root([])
+    state_root, receipts_root = evidence.genesis_root or books.root(), list_root([])
     changes = {block.height: block for block in evidence.changes}
     seen: set[bytes] = set()
     chain: dict[int, bytes] = {}

@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.rules_in_force import RulesRow, activation_bounds
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.applications import schedule_upgrade
 from p2pledger.market.conditions.lookalikes import require_unlike_founders
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, party_named, powers_need_votes
@@ -153,6 +154,9 @@ def make_changes(
                 seats.vacate()
             case to.ActivateRules():
                 effective = max(effective, _activate_rules(books, place, change))
+            case to.UpgradeApplication():
+                schedule_upgrade(books, place, change)
+                effective = max(effective, place.height + 1)
             case _:
                 _make(books, place, change, is_trial)
     effective = max(effective, seats.finish())

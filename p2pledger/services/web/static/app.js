@@ -38,6 +38,7 @@ const PAGES = {
   trading_order: "books",
   repo: "repos",
   repos: "repos",
+  application: "application",
   program: "programs",
   programs: "programs",
   proposal: "proposals",
@@ -59,7 +60,7 @@ const MENU = {
   settlement: ["trades", "instructions", "exceptions", "clearing", "links"],
   securities: ["instruments", "offerings", "books", "board", "repos", "contracts", "programs"],
   oversight: ["reports", "orders", "proposals"],
-  network: ["network", "blocks", "proofs"],
+  network: ["network", "blocks", "proofs", "application"],
 };
 /** Page -> the list that it belongs to, where that is not its plural. */
 const LISTS = {

@@ -32,6 +32,10 @@ class WrappedLedger:
     record_proof = awaited(Ledger.record_proof)
     read_barrier = awaited(Ledger.read_barrier)
     names = awaited(Ledger.names)
+    application = awaited(Ledger.application)
+    call = awaited(Ledger.call)
+    query = awaited(Ledger.query)
+    application_events = awaited(Ledger.application_events)
     request_approval = awaited(Ledger.request_approval)
     approvals = awaited(Ledger.approvals)
     approval = awaited(Ledger.approval)
@@ -111,6 +115,7 @@ class WrappedClient:
         max_cached_outcomes = cast("Client", None).max_cached_outcomes
         node = cast("Client", None).node
         seen_height = cast("Client", None).seen_height
+        settled_height = cast("Client", None).settled_height
         signing_clock = cast("Client", None).signing_clock
         submit_batch_size = cast("Client", None).submit_batch_size
         times_lost = cast("Client", None).times_lost
@@ -132,6 +137,7 @@ class WrappedClient:
         max_cached_outcomes = forward("max_cached_outcomes")
         node = forward("node")
         seen_height = forward("seen_height")
+        settled_height = forward("settled_height")
         signing_clock = forward("signing_clock")
         submit_batch_size = forward("submit_batch_size")
         times_lost = forward("times_lost")
@@ -176,6 +182,10 @@ class WrappedClient:
     index_port = awaited(Client.index_port)
     supply = awaited(Client.supply)
     view = awaited(Client.view)
+    application = awaited(Client.application)
+    application_query = awaited(Client.application_query)
+    application_result = awaited(Client.application_result)
+    application_events = awaited(Client.application_events)
     vote = awaited(Client.vote)
     votes = awaited(Client.votes)
     ballots = awaited(Client.ballots)
@@ -351,6 +361,10 @@ class WrappedEarlier:
     index_port = awaited(Earlier.index_port)
     supply = awaited(Earlier.supply)
     view = awaited(Earlier.view)
+    application = awaited(Earlier.application)
+    application_query = awaited(Earlier.application_query)
+    application_result = awaited(Earlier.application_result)
+    application_events = awaited(Earlier.application_events)
     vote = awaited(Earlier.vote)
     votes = awaited(Earlier.votes)
     ballots = awaited(Earlier.ballots)
@@ -464,6 +478,7 @@ class WrappedLightClient:
     row = on_use(lambda: awaited_with_client(_light_client().row))
     account = on_use(lambda: awaited_with_client(_light_client().account))
     holding = on_use(lambda: awaited_with_client(_light_client().holding))
+    application_value = on_use(lambda: awaited_with_client(_light_client().application_value))
 
 
 def _cluster() -> "type[Cluster]":
@@ -491,6 +506,7 @@ class WrappedCluster:
     ps = on_use(lambda: awaited_plain(_cluster().ps))
     log_path = on_use(lambda: awaited_plain(_cluster().log_path))
     add = on_use(lambda: awaited(_cluster().add))
+    upgrade_application = on_use(lambda: awaited(_cluster().upgrade_application))
     kill = on_use(lambda: awaited(_cluster().kill))
     stop = on_use(lambda: awaited(_cluster().stop))
     restart = on_use(lambda: awaited(_cluster().restart))

@@ -32,6 +32,10 @@ class WrappedLedger:
     record_proof = blocking(Ledger.record_proof)
     read_barrier = blocking(Ledger.read_barrier)
     names = blocking(Ledger.names)
+    application = blocking(Ledger.application)
+    call = blocking(Ledger.call)
+    query = blocking(Ledger.query)
+    application_events = blocking(Ledger.application_events)
     request_approval = blocking(Ledger.request_approval)
     approvals = blocking(Ledger.approvals)
     approval = blocking(Ledger.approval)
@@ -111,6 +115,7 @@ class WrappedClient:
         max_cached_outcomes = cast("Client", None).max_cached_outcomes
         node = cast("Client", None).node
         seen_height = cast("Client", None).seen_height
+        settled_height = cast("Client", None).settled_height
         signing_clock = cast("Client", None).signing_clock
         submit_batch_size = cast("Client", None).submit_batch_size
         times_lost = cast("Client", None).times_lost
@@ -132,6 +137,7 @@ class WrappedClient:
         max_cached_outcomes = forward("max_cached_outcomes")
         node = forward("node")
         seen_height = forward("seen_height")
+        settled_height = forward("settled_height")
         signing_clock = forward("signing_clock")
         submit_batch_size = forward("submit_batch_size")
         times_lost = forward("times_lost")
@@ -176,6 +182,10 @@ class WrappedClient:
     index_port = blocking(Client.index_port)
     supply = blocking(Client.supply)
     view = blocking(Client.view)
+    application = blocking(Client.application)
+    application_query = blocking(Client.application_query)
+    application_result = blocking(Client.application_result)
+    application_events = blocking(Client.application_events)
     vote = blocking(Client.vote)
     votes = blocking(Client.votes)
     ballots = blocking(Client.ballots)
@@ -351,6 +361,10 @@ class WrappedEarlier:
     index_port = blocking(Earlier.index_port)
     supply = blocking(Earlier.supply)
     view = blocking(Earlier.view)
+    application = blocking(Earlier.application)
+    application_query = blocking(Earlier.application_query)
+    application_result = blocking(Earlier.application_result)
+    application_events = blocking(Earlier.application_events)
     vote = blocking(Earlier.vote)
     votes = blocking(Earlier.votes)
     ballots = blocking(Earlier.ballots)
@@ -464,6 +478,7 @@ class WrappedLightClient:
     row = on_use(lambda: blocking_with_client(_light_client().row))
     account = on_use(lambda: blocking_with_client(_light_client().account))
     holding = on_use(lambda: blocking_with_client(_light_client().holding))
+    application_value = on_use(lambda: blocking_with_client(_light_client().application_value))
 
 
 def _cluster() -> "type[Cluster]":
@@ -491,6 +506,7 @@ class WrappedCluster:
     ps = on_use(lambda: blocking_plain(_cluster().ps))
     log_path = on_use(lambda: blocking_plain(_cluster().log_path))
     add = on_use(lambda: blocking(_cluster().add))
+    upgrade_application = on_use(lambda: blocking(_cluster().upgrade_application))
     kill = on_use(lambda: blocking(_cluster().kill))
     stop = on_use(lambda: blocking(_cluster().stop))
     restart = on_use(lambda: blocking(_cluster().restart))

@@ -198,7 +198,7 @@ GRANTS_NO_POWER = """
     set_status settle settle_part sign_draft substitute_repo take_offer transfer withdraw_action withdraw_cover
     withdraw_offer withdraw_proposal write_off_obligation
     accept_sale approve_sale cancel_sale exercise_first_refusal lift_restrictions offer_sale tag_along
-    call_program deploy_program grow_program publish_program_file sweep_program wake_program
+    call_application call_program deploy_program grow_program publish_program_file sweep_program wake_program
     close_pool enter_pool leave_pool open_pool pay_pool_income redeem_notes replace_pool_key transfer_notes
     withdraw_note
     appoint_proxy call_vote cast_ballot withdraw_vote

@@ -77,6 +77,7 @@ def arguments_of(name, own):
         return DAVE, bytes(16), b"", b"", b""
     known |= {"only": "", "instructions": (own,), "records": (own,), "identifiers": (DAVE, BOND)}
     known |= {"own_reference": "mine", "common_reference": "", "first_day": 0, "last_day": 100_000}
+    known |= {"method": "any", "is_keyed": 0, "after_number": 0}
     if name == "affirmation":
         known["side"] = b""
     if name == "proposals":

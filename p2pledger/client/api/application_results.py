@@ -1,0 +1,144 @@
+"""The results of an application's calls, and the conversion of their arguments, for ``Ledger`` and ``Sandbox``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from p2pledger.client.api.outcomes import Outcome, Refused
+from p2pledger.primitives.applications.parameters import check_arguments, check_payments
+from p2pledger.primitives.applications.values import Account, decode_value, encode_value
+from p2pledger.primitives.conversions import convert_argument
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.market.applications import MAX_VALUE_BYTES
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.responses.applications import EventPage, MethodLine, QueryValue
+
+
+class Rejected(Refused):
+    """The application has raised ``Reject``. ``code`` is always ``application_rejected``."""
+
+    @property
+    def reason(self) -> str:
+        """The application's own code, such as ``taken``."""
+        return self.outcome.rule.partition(": ")[0]
+
+    @property
+    def detail(self) -> str:
+        """The application's explanation, or ""."""
+        return self.outcome.rule.partition(": ")[2]
+
+
+@dataclass(frozen=True, slots=True)
+class CallResult:
+    """A successful call: the ``value`` that its method returned, and the ``outcome`` of its transaction."""
+
+    value: Any
+    outcome: Outcome
+
+
+@dataclass(frozen=True, slots=True)
+class QueryResult:
+    """The ``value`` of a query after the block of ``height``. ``time_ms`` is that block's time, which the query saw."""
+
+    value: Any
+    height: int
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationEvent:
+    """An event that the application has emitted. The numbers begin at 1 and have no gaps.
+
+    ``transaction`` is the id of the call, or empty for an event of ``setup``, ``migrate`` or a wake-up.
+    """
+
+    number: int
+    name: str
+    fields: dict[str, Any]
+    height: int
+    time_ms: int
+    transaction: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ProvedValue:
+    """The value under a key after the block of ``height``, or None if the key is proved absent."""
+
+    value: Any
+    height: int
+
+
+def refusal_of(outcome: Outcome) -> Refused:
+    """Return the exception for a refused call."""
+    refusal = (Rejected if outcome.code == Reason.APPLICATION_REJECTED else Refused)(outcome)
+    refusal.where = ""  # A call is the only operation of its transaction.
+    return refusal
+
+
+def result_of_query(answer: QueryValue) -> QueryResult:
+    """Return a query's result, or raise its refusal."""
+    if answer.code:
+        raise refusal_of(Outcome(b"", 0, 0, answer.code, WHOLE_TRANSACTION, answer.rule))
+    return QueryResult(decode_result(answer.value), answer.height, answer.time_ms)
+
+
+def decode_result(data: bytes) -> Any:
+    """Decode a value that a node has sent. Empty bytes stand for None."""
+    try:
+        return decode_value(data) if data else None
+    except ValueError:
+        raise PeerFault("the node has sent a malformed value", code="malformed") from None
+
+
+def events_of(page: EventPage, after: int) -> list[ApplicationEvent]:
+    """Convert a page of events. Raises InvalidInput if it does not continue ``after``, unless that is 0."""
+    if after and page.lines and page.lines[0].number != after + 1:
+        what = f"the ledger no longer has the events from {after + 1:,} to {page.lines[0].number - 1:,}"
+        raise InvalidInput(what, hint="Read the state with a query, and go on from there", code="events_pruned")
+    return [
+        ApplicationEvent(
+            line.number, line.name, decode_result(line.fields), line.height, line.time_ms, line.transaction
+        )
+        for line in page.lines
+    ]
+
+
+def find_method(methods: Sequence[MethodLine], kind: str, name: object) -> MethodLine:
+    """Return the transaction or query of this name. Raises InvalidInput ``bad_call``."""
+    for line in methods:
+        if line.name == name and line.kind == kind:
+            return line
+    known = ", ".join(line.name for line in methods if line.kind == kind) or "none"
+    raise InvalidInput(f"the application has no {kind} {name!r:.80}", hint=f"It has: {known}", code="bad_call")
+
+
+def signature_of(line: MethodLine) -> str:
+    """Return a method as text, such as ``buy(seat: str)``."""
+    parameters = (f"{each.name}: {each.type}{'' if each.is_required else ' = ...'}" for each in line.parameters)
+    return f"{line.name}({', '.join(parameters)})"
+
+
+def encode_arguments(line: MethodLine, arguments: Mapping[str, object], account_named: Callable[[str], bytes]) -> bytes:
+    """Check and encode a call's arguments. An account may be given by name. Raises InvalidInput ``bad_call``."""
+
+    def convert(wanted: str, value: object) -> object:
+        value = convert_argument(value)
+        if wanted == "Account" and isinstance(value, str | bytes):
+            return Account(account_named(value) if isinstance(value, str) else value)
+        return bytes(value) if wanted == "bytes" and isinstance(value, bytes) else value
+
+    try:
+        checked = check_arguments(line.parameters, dict(arguments), convert)
+        data = encode_value(checked) if checked else b""
+        if len(data) > MAX_VALUE_BYTES:
+            raise ValueError(f"they have {len(data):,} bytes, and the limit is {MAX_VALUE_BYTES:,}")
+    except ValueError as error:
+        raise InvalidInput(f"the arguments do not fit {signature_of(line)}", why=str(error), code="bad_call") from None
+    return data
+
+
+def payments_of(pay: Mapping[str, int] | None) -> list[dict[str, str]]:
+    """Return the records of a call's ``pay``, for the field ``payments``. Raises InvalidInput."""
+    return [{"asset": asset, "amount": f"{units} units"} for asset, units in check_payments(pay).items()]

@@ -1,0 +1,31 @@
+"""The views of the network's application."""
+
+from __future__ import annotations
+
+from p2pledger.client.api.views.base import Viewed, Views
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.primitives.responses.applications import ApplicationInfo, CallValue, EventPage, QueryValue
+from p2pledger.primitives.schema.field_types import Digest
+
+
+class ApplicationViews(Views):
+    async def application(self) -> Viewed[ApplicationInfo]:
+        """Return the application's versions and methods. Raises RequestFailed ``no_application``."""
+        return await self.view(ApplicationInfo, "application")
+
+    @checks_arguments
+    async def application_query(self, method: str, arguments: bytes = b"") -> Viewed[QueryValue]:
+        """Return the encoded value of one of the application's queries, or its refusal."""
+        return await self.view(QueryValue, "application_query", method, arguments)
+
+    @checks_arguments
+    async def application_result(
+        self, height: int, transaction: Digest, *, is_keyed: bool = False
+    ) -> Viewed[CallValue]:
+        """Return the encoded value of a recent call. ``is_keyed`` says that it had an idempotency key."""
+        return await self.view(CallValue, "application_result", height, transaction, int(is_keyed))
+
+    @checks_arguments
+    async def application_events(self, *, after: int = 0) -> Viewed[EventPage]:
+        """Return up to 500 of the application's events after this number."""
+        return await self.view(EventPage, "application_events", after)

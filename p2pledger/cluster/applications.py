@@ -1,0 +1,88 @@
+"""Installs an application on a cluster's nodes, and upgrades it by their vote."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.client.access.consortium import node_directory
+from p2pledger.client.access.institution import stored_nodes
+from p2pledger.client.api.client import Client
+from p2pledger.cluster.nodes import Nodes
+from p2pledger.cluster.voting import open_voters
+from p2pledger.engine.directory.applications import APPLICATION_FOLDER, install_application, require_application
+from p2pledger.primitives.applications.code import ApplicationCode, allow_code
+from p2pledger.primitives.applications.values import decode_value
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
+from p2pledger.primitives.market.changes import UpgradeApplication
+
+_POLL_S: Final = 0.02
+
+
+def try_setup(genesis: Genesis, code: ApplicationCode) -> None:
+    """Run the application's ``setup`` before a network is founded with it. Raises BadConfiguration if it fails."""
+    from p2pledger.market.execution.genesis_state import genesis_state  # Other clusters need no rules here.
+
+    allow_code(genesis.network_id, code)
+    genesis_state(genesis)
+
+
+def install_on_nodes(directory: Path, code: ApplicationCode) -> list[str]:
+    """Install a version on all nodes of a cluster's or an institution's directory, and return their names."""
+    names = [name for name in stored_nodes(directory) if node_directory(directory, name).is_dir()]
+    for name in names:
+        install_application(node_directory(directory, name), code)
+    return names
+
+
+def refuse_other_code(directory: Path, genesis: Genesis, code: ApplicationCode, callers: str) -> None:
+    """Raise BadConfiguration unless an existing cluster has run this code, or the code replaces a version of it."""
+    entry, hint = genesis.application, "Choose a new directory, or: p2pledger cluster down --purge"
+    if entry is None or callers not in ("", entry.callers):
+        what = "the cluster has no application" if entry is None else f"the cluster's callers are {entry.callers}"
+        raise BadConfiguration(what, where=str(directory), hint=hint, code="conflicting_options")
+    digest = code.replaces or code.digest
+    if digest != entry.digest and not any(directory.glob(f"nodes/*/{APPLICATION_FOLDER}/{digest.hex()}.py")):
+        raise BadConfiguration(
+            "the cluster was founded with other code",
+            where=str(directory),
+            why="any edit of the file makes a new version",
+            hint=f"{hint}. To keep the state, start it without the option, and run 'p2pledger application upgrade'",
+            code="conflicting_options",
+        )
+
+
+async def upgrade_by_vote(
+    nodes: Nodes, connect: Callable[[str], AbstractAsyncContextManager[Client]], code: ApplicationCode
+) -> int:
+    """Install a version, vote for it, and return the height at which it has taken effect."""
+    require_application(nodes.consortium.genesis)
+    await trio.to_thread.run_sync(install_on_nodes, nodes.directory, code)
+    change = UpgradeApplication(code.name, code.digest)
+    async with open_voters(nodes, connect) as (ledger, voters):
+        info = await ledger.application()
+        if (info.versions[-1].name, info.versions[-1].digest) == (code.name, code.digest):
+            return info.versions[-1].height
+        await voters.enact(await voters.pending(change) or await voters.propose(f"Upgrade to {code.name}", [change]))
+        return await _wait_for_upgrade(ledger.client, code, info.last_event)
+
+
+async def _wait_for_upgrade(client: Client, code: ApplicationCode, after: int) -> int:
+    while True:
+        lines = (await client.application_events(after=after)).statement.lines
+        for line in lines:
+            if line.name in ("upgraded", "upgrade_failed") and not line.transaction:
+                if (fields := decode_value(line.fields)).get("hash") == code.digest.hex():
+                    if line.name == "upgraded":
+                        return line.height
+                    what, hint = f"{code.name}.migrate has failed, so the old version stays", "See the nodes' logs"
+                    raise P2PLedgerError(what, why=fields["reason"], hint=hint, code="upgrade_failed")
+        if lines:
+            after = lines[-1].number
+        else:
+            await trio.sleep(_POLL_S)

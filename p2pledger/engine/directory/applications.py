@@ -1,0 +1,156 @@
+"""Reads an application from the user's file, and keeps its versions in a node's directory.
+
+application/HASH.py             a version, under the SHA-256 of its file
+application/HASH.replacement    "OTHER_HASH:CLASS", the version that runs in place of this one
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.applications.code import (
+    MAX_SOURCE_BYTES,
+    ApplicationCode,
+    allow_code,
+    allow_finder,
+    digest_of_source,
+    load_code,
+)
+from p2pledger.primitives.applications.interface import Application
+from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+
+APPLICATION_FOLDER: Final = "application"
+
+ApplicationSource: TypeAlias = str | os.PathLike[str] | type[Application] | ApplicationCode
+"""An application as users name it: ``"FILE:CLASS"``, or the class."""
+Applications: TypeAlias = ApplicationSource | Sequence[ApplicationSource] | None
+"""None, one or several versions of an application."""
+
+
+def read_application(given: object) -> ApplicationCode:
+    """Load an application from its file, as every node will. Raises InvalidInput ``bad_application``."""
+    if isinstance(given, ApplicationCode):
+        return given
+    if isinstance(given, type) and issubclass(given, Application):
+        return _read_file(_file_of(given), given.__name__)
+    path, _, name = os.fspath(given).rpartition(":") if isinstance(given, str | os.PathLike) else ("", "", "")
+    if not path or not name.isidentifier():
+        hint = "Write FILE:CLASS, such as tickets.py:Tickets"
+        raise InvalidInput(f"{given!r:.200} does not name an application", hint=hint, code="bad_application")
+    return _read_file(Path(path), name)
+
+
+def read_applications(given: Applications) -> list[ApplicationCode]:
+    """Like ``read_application``, for none, one or several versions."""
+    if given is None or given == "":
+        return []
+    several = given if isinstance(given, Sequence) and not isinstance(given, str) else [given]
+    return [read_application(each) for each in several]
+
+
+def _file_of(kind: type) -> Path:
+    try:
+        path = Path(inspect.getfile(kind))
+    except (TypeError, OSError):
+        path = None
+    if path is None or not path.is_file() or kind.__qualname__ != kind.__name__:
+        why = "each node loads it from a copy of that file"
+        raise InvalidInput(f"{kind.__name__} must be a top-level class of a file", why=why, code="bad_application")
+    return path
+
+
+def _read_file(path: Path, name: str) -> ApplicationCode:
+    return load_code(_read_source(path), name, str(path.absolute()))
+
+
+def _read_source(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            source = file.read(MAX_SOURCE_BYTES + 1)
+    except (OSError, ValueError) as error:
+        why = getattr(error, "strerror", "") or str(error)
+        raise InvalidInput("the application cannot be read", where=str(path), why=why, code="bad_application") from None
+    if len(source) > MAX_SOURCE_BYTES:
+        raise InvalidInput(
+            f"the file has more than {MAX_SOURCE_BYTES:,} bytes", where=str(path), code="bad_application"
+        )
+    return source
+
+
+def genesis_entry(code: ApplicationCode, callers: str = "") -> GenesisApplication:
+    """Return the entry by which a genesis names this code. ``callers`` is members, the default, or anyone."""
+    return GenesisApplication(code.name, code.digest, callers or "members")
+
+
+def allow_applications(genesis: Genesis, given: Applications) -> None:
+    """Let this process run these versions. Raises InvalidInput ``no_application`` if the network has none."""
+    for code in _read_for(genesis, given):
+        allow_code(genesis.network_id, code)
+
+
+def _read_for(genesis: Genesis, given: Applications) -> list[ApplicationCode]:
+    if given:
+        require_application(genesis)  # Before any file is executed.
+    return read_applications(given)
+
+
+def require_application(genesis: Genesis) -> GenesisApplication:
+    """Return the genesis's application, or raise InvalidInput ``no_application``."""
+    if genesis.application is None:
+        why = "only a network whose genesis names an application runs one"
+        raise InvalidInput("this network has no application", why=why, code="no_application")
+    return genesis.application
+
+
+def install_application(directory: Path, code: ApplicationCode) -> None:
+    """Copy a version into a node's directory. A running node finds it when an upgrade takes effect."""
+    folder = directory / APPLICATION_FOLDER
+    try:
+        folder.mkdir(mode=0o700, exist_ok=True)
+        write_durably(folder / f"{code.digest.hex()}.py", code.source)
+        if code.replaces:
+            write_durably(folder / f"{code.replaces.hex()}.replacement", f"{code.digest.hex()}:{code.name}".encode())
+    except OSError as error:
+        why = error.strerror or str(error)
+        raise BadConfiguration("the application cannot be installed", where=str(folder), why=why) from None
+
+
+def install_applications(directory: Path, genesis: Genesis, given: Applications) -> None:
+    """Install the versions that a user gives to a node at its start. Raises InvalidInput."""
+    for code in _read_for(genesis, given):
+        install_application(directory, code)
+    allow_installed(directory, genesis)
+
+
+def copy_installed(source: Path, target: Path) -> None:
+    """Give the node in ``target`` all versions that the node in ``source`` has."""
+    for path in sorted((source / APPLICATION_FOLDER).glob("*")):
+        (target / APPLICATION_FOLDER).mkdir(mode=0o700, exist_ok=True)
+        write_durably(target / APPLICATION_FOLDER / path.name, path.read_bytes())
+
+
+def allow_installed(directory: Path, genesis: Genesis) -> None:
+    """Let this process run the versions in a node's directory. Call it only for a directory of the user's own."""
+    if genesis.application is None:
+        return
+    folder = directory.absolute() / APPLICATION_FOLDER
+    allow_finder(genesis.network_id, str(folder), partial(_load_installed, folder))
+    for path in sorted(folder.glob("*.replacement")):
+        digest, _, name = _read_source(path).decode(errors="replace").partition(":")
+        allow_code(genesis.network_id, _read_file(folder / f"{digest}.py", name))
+
+
+def _load_installed(folder: Path, digest: bytes, name: str) -> ApplicationCode | None:
+    path = folder / f"{digest.hex()}.py"
+    if not path.exists():
+        return None
+    if digest_of_source(source := _read_source(path)) != digest:
+        raise InvalidInput("the installed file has been changed", where=str(path), code="bad_application")
+    return load_code(source, name, str(path))

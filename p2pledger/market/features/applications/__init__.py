@@ -1,0 +1,1 @@
+"""Runs the application that the genesis names (docs/start/applications.md)."""

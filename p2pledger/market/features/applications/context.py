@@ -1,0 +1,347 @@
+"""The context and the store that a method of an application gets.
+
+User code can catch any exception, so two kinds are also recorded in the run's ``Meter``, where the runner finds them:
+an exceeded limit, which must fail the call, and an error of this machine, which must stop the node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import lru_cache
+from hashlib import sha256
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.containment import has_local_cause
+from p2pledger.market.features.applications.rows import (
+    ApplicationEvent,
+    ApplicationPayment,
+    LastEvent,
+    ScheduledCall,
+    StoreRow,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Method, Reject
+from p2pledger.primitives.applications.parameters import check_arguments
+from p2pledger.primitives.applications.values import (
+    MAX_INTEGER,
+    Account,
+    Key,
+    KeyPart,
+    decode_key,
+    decode_stored,
+    encode_key,
+    encode_value,
+)
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.applications import (
+    APPLICATION_ACCOUNT,
+    KEPT_EVENTS,
+    MAX_RESULT_BYTES,
+    MAX_VALUE_BYTES,
+    CallApplication,
+)
+from p2pledger.primitives.names import asset_id
+
+PAYMENT_STEPS: Final = 20
+_STEP_BYTES: Final = 1_024
+_LAST_EVENT_KEY: Final = LastEvent.key()
+_MISSING: Final[Any] = object()
+_asset_id: Final = lru_cache(maxsize=256)(asset_id)
+
+
+class LimitExceeded(Exception):
+    """A method has used more steps than it may."""
+
+
+class Meter:
+    """The steps that a run has left, and the error of this machine that it has met, if any."""
+
+    __slots__ = ("left", "limit", "local_error")
+
+    def __init__(self, limit: int) -> None:
+        self.left = self.limit = limit
+        self.local_error: Exception | None = None
+
+    def spend(self, steps: int) -> None:
+        self.left -= steps
+        if self.left < 0:
+            raise LimitExceeded(f"the method has used more than {self.limit:,} steps")
+
+    def note(self, error: Exception) -> None:
+        """Record an error from the state, unless every node gets it."""
+        if has_local_cause(error):
+            self.local_error = error
+
+
+class Store:
+    """The application's state: values under ordered keys. A key is a str, bytes, int or Account, or a tuple of them.
+
+    Its dicts and lists are read-only. A key or a value that the store cannot keep raises TypeError or ValueError.
+    """
+
+    __slots__ = ("_books", "_may_write", "_meter")
+
+    def __init__(self, books: Books, meter: Meter, *, may_write: bool) -> None:
+        self._books, self._meter, self._may_write = books, meter, may_write
+
+    def get(self, key: Key, default: Any = None) -> Any:
+        """Return the value under a key, or ``default`` if there is none."""
+        row = self._read(key)
+        return default if row is None else decode_stored(row.value)
+
+    def __getitem__(self, key: Key) -> Any:
+        if (value := self.get(key, _MISSING)) is _MISSING:
+            raise KeyError(key)
+        return value
+
+    def __contains__(self, key: Key) -> bool:
+        return self._read(key) is not None
+
+    def __setitem__(self, key: Key, value: Any) -> None:
+        if value is None:
+            raise ValueError("None cannot be stored; delete the key instead")
+        self._write(key, StoreRow(data := encode_within(value, MAX_VALUE_BYTES, "a value")), len(data))
+
+    def __delitem__(self, key: Key) -> None:
+        """Delete a key. It need not exist."""
+        self._write(key, None, 0)
+
+    def __iter__(self) -> Iterator[Any]:
+        raise TypeError("a store is not iterable; use scan")
+
+    def scan(
+        self, *prefix: KeyPart, after: Key | None = None, limit: int | None = None
+    ) -> Iterator[tuple[tuple[Any, ...], Any]]:
+        """Yield (key, value) in ascending order, for the keys that begin with these parts and are above ``after``.
+
+        Each key is a tuple. The scan sees rows that are changed or deleted meanwhile, but no new ones.
+        """
+        if limit is not None and (type(limit) is not int or limit < 0):
+            raise ValueError("limit must be None, or an integer from 0")
+        start = None if after is None else _row_key(after)
+        return self._scan(self._books.rows(StoreRow, StoreRow.prefix(encode_key(prefix)), start), limit)
+
+    def _scan(self, rows: Iterator[tuple[bytes, StoreRow]], limit: int | None) -> Iterator[tuple[tuple[Any, ...], Any]]:
+        self._meter.spend(1)
+        count = 0
+        while count != limit:
+            try:
+                key, row = next(rows, (b"", None))
+            except Exception as error:
+                self._meter.note(error)
+                raise
+            if row is None:
+                return
+            count += 1
+            self._meter.spend(1 + len(row.value) // _STEP_BYTES)
+            yield decode_key(key[1:]), decode_stored(row.value)
+
+    def _read(self, key: Key) -> StoreRow | None:
+        row_key = _row_key(key)
+        try:
+            row = self._books.row(StoreRow, row_key)
+        except Exception as error:
+            self._meter.note(error)
+            raise
+        self._meter.spend(1 if row is None else 1 + len(row.value) // _STEP_BYTES)
+        return row
+
+    def _write(self, key: Key, row: StoreRow | None, size_bytes: int) -> None:
+        if not self._may_write:
+            raise TypeError("a query or an invariant cannot change the store")
+        row_key = _row_key(key)
+        self._meter.spend(1 + size_bytes // _STEP_BYTES)
+        self._books.put(StoreRow, row_key, row)
+
+
+def _row_key(key: Key) -> bytes:
+    if not (data := encode_key(key)):
+        raise ValueError("a key needs at least one part")
+    return StoreRow.key(data)
+
+
+def encode_within(value: object, limit_bytes: int, what: str) -> bytes:
+    """Encode a value, or raise ValueError if it is too large."""
+    if len(data := encode_value(value)) > limit_bytes:
+        raise ValueError(f"{what} has {len(data):,} bytes, and the limit is {limit_bytes:,}")
+    return data
+
+
+class Context:
+    """The store, the block and the caller of one run of a method. It is valid only during that run."""
+
+    __slots__ = (
+        "_books", "_may_write", "_meter", "_method", "_methods", "_payments", "_place", "_sender", "_unaccepted",
+        "store",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        books: Books,
+        place: BlockContext,
+        methods: Mapping[str, Method],
+        method: Method,
+        meter: Meter,
+        sender: bytes = b"",
+        payments: Mapping[bytes, int] | None = None,
+    ) -> None:
+        self._books, self._place, self._meter = books, place, meter
+        self._methods, self._method, self._sender = methods, method, sender
+        self._payments = payments or {}
+        self._unaccepted = dict(self._payments)
+        self._may_write = method.line.kind not in ("query", "invariant")
+        self.store = Store(books, meter, may_write=self._may_write)
+        """The application's state."""
+
+    @property
+    def sender(self) -> Account:
+        """The account that has signed the call. Only a transaction has one."""
+        if not self._sender:
+            raise TypeError("only a @transaction has a sender")
+        return bytes.__new__(Account, self._sender)
+
+    @property
+    def time_ms(self) -> int:
+        """The block's Unix time. A query gets that of the newest block, which may be old on an idle network."""
+        return self._place.time_ms
+
+    @property
+    def height(self) -> int:
+        """The block's height."""
+        return self._place.height
+
+    def paid(self, asset: str) -> int:
+        """Return the smallest units of an asset, such as ``EUR@BANK``, that came with this call. It accepts nothing."""
+        return self._payments.get(_asset_id(asset), 0)
+
+    def accept(self, asset: str, units: int) -> None:
+        """Keep smallest units that came with this call, or raise Reject ``underpaid``.
+
+        A call whose payments are not accepted in full is rejected as ``overpaid``.
+        """
+        self._require_writing("accept")
+        if type(units) is not int or not 0 <= units <= MAX_INTEGER:
+            raise ValueError("a payment must be an integer from 0 to 2^63 - 1")
+        left = self._unaccepted.get(identifier := _asset_id(asset), 0)
+        if left < units:
+            raise Reject("underpaid", f"{units - left} more {asset} needed")
+        self._unaccepted[identifier] = left - units
+
+    def balance(self, asset: str) -> int:
+        """Return the smallest units of an asset that the application's account can pay. Frozen units do not count.
+
+        The payments of this call are included.
+        """
+        identifier = _asset_id(asset)
+        self._meter.spend(1)
+        try:
+            if self._books.asset(identifier) is None:
+                return 0
+            return disposable(self._books, self._place, identifier, APPLICATION_ACCOUNT)
+        except Exception as error:
+            self._meter.note(error)
+            raise
+
+    def pay(self, target: Account, asset: str, units: int) -> None:
+        """Pay smallest units from the application's account. A payment of 0 does nothing.
+
+        If the ledger refuses, nothing moves. Reject ``payout_refused`` is raised, with the ledger's reason.
+        """
+        self._require_writing("pay")
+        if type(target) is not Account:
+            raise TypeError(f"the target of a payment must be an Account, not {type(target).__name__}")
+        if type(units) is not int or not 0 <= units <= MAX_INTEGER:
+            raise ValueError("a payment must be an integer from 0 to 2^63 - 1")
+        identifier = _asset_id(asset)
+        self._meter.spend(PAYMENT_STEPS)
+        if not units:
+            return
+        if target == APPLICATION_ACCOUNT:
+            raise Reject("payout_refused", "same_account")
+        mark = self._books.savepoint()
+        try:
+            move_payment(
+                self._books, self._place, self._method.line.name, APPLICATION_ACCOUNT, bytes(target), identifier, units
+            )
+        except Exception as error:
+            self._books.roll_back_to(mark)
+            self._meter.note(error)
+            if not isinstance(error, Refused):
+                raise
+            raise Reject("payout_refused", error.reason.title) from None
+
+    def emit(self, name: str, /, **fields: object) -> None:
+        """Add an event, which clients read with ``application_events``."""
+        self._require_writing("emit")
+        if type(name) is not str or not 0 < len(name.encode()) <= MAX_NAME_BYTES:
+            raise ValueError(f"the name of an event must be a str of 1 to {MAX_NAME_BYTES} bytes")
+        data = encode_within(fields, MAX_RESULT_BYTES, "an event")
+        self._meter.spend(1)
+        try:
+            add_event(self._books, self._place, name, data)
+        except Exception as error:
+            self._meter.note(error)
+            raise
+
+    def wake_at(self, time_ms: int, method: str, /, **arguments: object) -> None:
+        """Run a ``@scheduled`` method at the start of the first later block whose time is at least ``time_ms``.
+
+        Wake-ups with the same time, method and arguments run once. Those of one time run in no particular order.
+        """
+        self._require_writing("wake_at")
+        if type(time_ms) is not int or not 0 <= time_ms <= MAX_INTEGER:
+            raise ValueError("the time of a wake-up must be an integer, in Unix milliseconds")
+        if (found := self._methods.get(method)) is None or found.line.kind != "scheduled":
+            raise ValueError(f"{method!r} is not the name of a @scheduled method")
+        data = encode_within(check_arguments(found.line.parameters, arguments), MAX_VALUE_BYTES, "a wake-up")
+        self._meter.spend(1 + len(data) // _STEP_BYTES)
+        due_ms = max(time_ms, self._place.time_ms + 1)
+        reference = sha256(encode((due_ms, method, data))).digest()
+        try:
+            schedule(self._books, due_ms, DueKind.WAKE_APPLICATION, reference)
+        except Exception as error:
+            self._meter.note(error)
+            raise
+        self._books.put(ScheduledCall, ScheduledCall.key(reference), ScheduledCall(method, data))
+
+    def _require_writing(self, action: str) -> None:
+        if not self._may_write:
+            raise TypeError(f"a query or an invariant cannot use {action}")
+
+
+def unaccepted_payments(context: Context) -> list[tuple[bytes, int]]:
+    """Return the assets and units that came with a call, and that its method has not accepted."""
+    return [(asset, units) for asset, units in context._unaccepted.items() if units]
+
+
+def move_payment(
+    books: Books, place: BlockContext, method: str, source: bytes, target: bytes, asset: bytes, units: int
+) -> None:
+    """Move units to or from the application's account. An application is no way around a permission on transfers."""
+    permissions.require(books, place, source, Transfer.code, asset=asset, amount=units)
+    route, purpose = (source, FREE_SPOT, target, FREE_SPOT), Purpose(ApplicationPayment(method))
+    move(books, place, Movement(asset, *route, units, Cause.OWNER, CallApplication.code, purpose))
+
+
+def last_event(books: Books) -> int:
+    """Return the number of the newest event, or 0."""
+    row = books.row(LastEvent, _LAST_EVENT_KEY)
+    return 0 if row is None else row.number
+
+
+def add_event(books: Books, place: BlockContext, name: str, fields: bytes) -> None:
+    """Write the next event, and delete the one that it displaces."""
+    number = last_event(books) + 1
+    event = ApplicationEvent(place.height, place.time_ms, books.signed.id if books.signed else b"", name, fields)
+    books.put(LastEvent, _LAST_EVENT_KEY, LastEvent(number))
+    books.put(ApplicationEvent, ApplicationEvent.key(number.to_bytes(8)), event)
+    if number > KEPT_EVENTS:
+        books.put(ApplicationEvent, ApplicationEvent.key((number - KEPT_EVENTS).to_bytes(8)), None)

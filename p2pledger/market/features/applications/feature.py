@@ -1,0 +1,60 @@
+"""The declaration of the feature applications."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.market.conditions.applications import ApplicationRow
+from p2pledger.market.feature import Feature, MovementCauses, NotApplicable, View
+from p2pledger.market.features.applications import lifecycle, views
+from p2pledger.market.features.applications.invariants import check_application
+from p2pledger.market.features.applications.rows import (
+    ApplicationEvent,
+    ApplicationPayment,
+    ApplicationVersion,
+    CallResultRow,
+    KeyedResultRow,
+    LastEvent,
+    ScheduledCall,
+    StoreRow,
+)
+from p2pledger.market.features.applications.rules import CallApplicationRule
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.applications import MAX_VALUE_BYTES, CallApplication
+from p2pledger.primitives.schema.fields import Blob, Digest, Number, Text
+
+_ONLY_ITS_CODE: Final = NotApplicable("only the application's code knows what it owes, and to whom")
+_QUERY: Final = Text("method", 1, 64), Blob("arguments", 0, MAX_VALUE_BYTES)
+_RESULT: Final = Number("height"), Digest("transaction"), Number("is_keyed", 0, 1)
+
+APPLICATIONS: Final = Feature(
+    name="applications",
+    rows=(
+        StoreRow,
+        ApplicationRow,
+        ApplicationVersion,
+        ScheduledCall,
+        ApplicationEvent,
+        LastEvent,
+        CallResultRow,
+        KeyedResultRow,
+    ),
+    rules={CallApplication: CallApplicationRule()},
+    scheduled_tasks={DueKind.WAKE_APPLICATION: lifecycle.wake, DueKind.UPGRADE_APPLICATION: lifecycle.upgrade},
+    views=(
+        View("application", views.application, (), Tells.PUBLIC),
+        View(views.QUERY_VIEW, views.application_query, _QUERY, Tells.ALL),
+        View("application_result", views.application_result, _RESULT, Tells.NAMED),
+        View("application_events", views.application_events, (Number("after_number"),), Tells.ALL),
+    ),
+    indexes=(),
+    invariants=(check_application,),
+    encumbrancers=NotApplicable("an application's units are free units of its own account"),
+    tasks=_ONLY_ITS_CODE,
+    statement=(MovementCauses(views.explain, (ApplicationPayment,)),),
+    exposure=_ONLY_ITS_CODE,
+    cash_ladder=_ONLY_ITS_CODE,
+    retention=NotApplicable("results expire, new events displace old ones, and the application deletes its own rows"),
+    reorganisation=NotApplicable("its holdings convert like any others, and its own numbers are its code's concern"),
+)

@@ -1,0 +1,43 @@
+"""The ledger's checks of an application's rows, and the runner of the application's own invariants."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from traceback import format_exception
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.applications.context import Context, Meter, last_event
+from p2pledger.market.features.applications.rows import ApplicationEvent, ScheduledCall
+from p2pledger.market.features.applications.running import code_in_force
+from p2pledger.market.holdings.due import Due, Parked, Postponed
+from p2pledger.primitives.applications.interface import run_method
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.applications import KEPT_EVENTS
+
+
+def check_application(state: Readable) -> Iterator[str]:
+    """Check that the ledger has exactly the newest events, and that each wake-up has a task."""
+    books = Books(state)
+    newest = last_event(books)
+    numbers = [int.from_bytes(key[1:9]) for key, _ in books.rows(ApplicationEvent)]
+    if numbers != list(range(max(0, newest - KEPT_EVENTS) + 1, newest + 1)):
+        yield f"the events are not the newest ones up to number {newest}"
+    if waiting := {key[1:33] for key, _ in books.rows(ScheduledCall)}:
+        waiting -= {key[9:41] for key, _ in books.rows(Due)}
+        waiting -= {key[10:42] for kind in (Parked, Postponed) for key, _ in books.rows(kind)}
+        yield from (f"wake-up {each.hex()} has no task" for each in sorted(waiting))
+
+
+def broken_invariants(state: Readable, place: BlockContext) -> Iterator[str]:
+    """Run the application's ``@invariant`` methods on a state, and describe each one that fails."""
+    books = Books(state)
+    code = code_in_force(books, place)
+    for name, method in code.methods.items():
+        if method.line.kind == "invariant":
+            context = Context(books, place, code.methods, method, Meter(U64_MAX))
+            try:
+                if run_method(method, code.instance, context, {}) is False:
+                    yield f"{name} has returned False"
+            except Exception as error:
+                yield f"{name} has failed: " + "".join(format_exception(error, limit=-1)[1:]).strip()

@@ -1,0 +1,97 @@
+"""The runs that no client causes: ``setup`` in the genesis, wake-ups, and ``migrate`` in an upgrade.
+
+A wake-up or a migration that fails is undone and leaves an event. It is never parked, since only a new version of the
+application could make it succeed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import Account, AccountFlag
+from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow, require_application
+from p2pledger.market.features.applications.context import Meter, add_event
+from p2pledger.market.features.applications.rows import ApplicationVersion, ScheduledCall
+from p2pledger.market.features.applications.running import (
+    CALL_STEPS,
+    HOOK_STEPS,
+    MethodFailed,
+    bind_call,
+    code_in_force,
+    run,
+)
+from p2pledger.primitives.applications.code import find_code
+from p2pledger.primitives.applications.values import encode_value
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
+from p2pledger.primitives.policies import SUSPENDED_POLICY
+
+_STEPS_PER_TASK: Final = 40
+"""The steps that take as long as one unit of a block's budget for scheduled tasks."""
+
+
+def found_application(books: Books, genesis: Genesis) -> None:
+    """Write the application's first rows, and run its ``setup``. Raises BadConfiguration if that fails."""
+    entry = genesis.application
+    assert entry is not None
+    place = BlockContext(0, genesis.time_ms, Chainspec.of(genesis), genesis.rules)
+    books.put_account(APPLICATION_ACCOUNT, Account(SUSPENDED_POLICY, int(AccountFlag.PROGRAM)))
+    _put_version(books, place, 1, entry.name, entry.digest)
+    code = code_in_force(books, place)
+    if setup := code.methods.get("setup"):
+        try:
+            run(books, place, code, setup, {}, Meter(HOOK_STEPS))
+        except Refused as refusal:
+            why = refusal.traceback if isinstance(refusal, MethodFailed) else refusal.rule
+            raise BadConfiguration(f"{code.name}.setup has failed", why=why, code="bad_application") from None
+
+
+def wake(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Run a wake-up, and return its cost."""
+    row = books.row(ScheduledCall, ScheduledCall.key(reference))
+    assert row is not None, "a wake-up of the application has no row"
+    books.put(ScheduledCall, ScheduledCall.key(reference), None)
+    code, meter, mark = code_in_force(books, place), Meter(CALL_STEPS), books.savepoint()
+    try:
+        run(books, place, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
+    except Refused as refusal:
+        books.roll_back_to(mark)
+        add_event(books, place, "wake_up_failed", encode_value({"method": row.method, "reason": _reason_of(refusal)}))
+    return _cost_of(meter)
+
+
+def upgrade(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Switch to the version that a vote has accepted, unless its ``migrate`` fails. Return the cost."""
+    old = require_application(books)
+    code = find_code(place.spec.network_id, old.next_digest, old.next_name)
+    meter, mark, digest = Meter(HOOK_STEPS), books.savepoint(), old.next_digest.hex()
+    try:
+        if migrate := code.methods.get("migrate"):
+            run(books, place, code, migrate, {}, meter)
+    except Refused as refusal:
+        books.roll_back_to(mark)
+        books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(old.version, old.name, old.digest))
+        add_event(books, place, "upgrade_failed", encode_value({"hash": digest, "reason": _reason_of(refusal)}))
+    else:
+        _put_version(books, place, old.version + 1, old.next_name, old.next_digest)
+        add_event(books, place, "upgraded", encode_value({"hash": digest, "version": old.version + 1}))
+    return _cost_of(meter)
+
+
+def _put_version(books: Books, place: BlockContext, version: int, name: str, digest: bytes) -> None:
+    books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(version, name, digest))
+    row = ApplicationVersion(name, digest, place.height)
+    books.put(ApplicationVersion, ApplicationVersion.key(version.to_bytes(4)), row)
+
+
+def _reason_of(refusal: Refused) -> str:
+    return refusal.rule or refusal.reason.title
+
+
+def _cost_of(meter: Meter) -> int:
+    """Return a run's cost. The steps after an exceeded limit do not count."""
+    return 1 + (meter.limit - max(meter.left, 0)) // _STEPS_PER_TASK

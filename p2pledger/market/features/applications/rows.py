@@ -1,0 +1,94 @@
+"""The rows of an application. They share the table of programs, with kinds from 32 on."""
+
+from __future__ import annotations
+
+from typing import ClassVar, NamedTuple
+
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.applications import STORE_KIND
+
+
+@dataclass(frozen=True, slots=True)
+class StoreRow(PartRow):
+    """A value of the application's store, under its encoded key."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = STORE_KIND
+
+    value: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationVersion(PartRow):
+    """A version that is or was in force, keyed by its number in 4 bytes. ``height`` is that of its first block."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 34
+
+    name: str
+    digest: bytes
+    height: int
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduledCall(PartRow):
+    """A wake-up, keyed by the hash of its time, method and arguments."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 35
+
+    method: str
+    arguments: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationEvent(PartRow):
+    """One of the newest events, keyed by its number in 8 bytes."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 36
+
+    height: int
+    time_ms: int
+    transaction: bytes
+    name: str
+    fields: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class LastEvent(PartRow):
+    """The number of the newest event. There is at most one such row."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 37
+
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class CallResultRow(PartRow):
+    """The result of a recent call, unless it was None. It is keyed by height, in 8 bytes, and transaction."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 38
+
+    time_ms: int
+    value: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class KeyedResultRow(PartRow):
+    """Like ``CallResultRow``, for a call with an idempotency key. It is kept for the call's repeats."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 39
+
+    time_ms: int
+    value: bytes
+
+
+class ApplicationPayment(NamedTuple):
+    """The purpose of a movement to or from the application's account."""
+
+    method: str

@@ -1,0 +1,125 @@
+"""Runs one method of an application, and turns whatever it raises into a refusal.
+
+    the method                                                 the result
+    raises Reject, or does not accept a payment                application_rejected, with the reason
+    exceeds a limit, or raises anything else                   application_failed, and a fault for the log
+    exhausts the memory or the stack, or cannot read a row     the node stops
+
+No text of an exception enters the state. The limit on nested calls keeps the file's own code from exhausting the stack
+(``depth.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from traceback import walk_tb
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.outcome import Fault
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.applications import require_application
+from p2pledger.market.features.applications.context import Context, Meter, encode_within, unaccepted_payments
+from p2pledger.primitives.applications.code import MODULE_PREFIX, ApplicationCode, find_code
+from p2pledger.primitives.applications.depth import raise_if_exhausted
+from p2pledger.primitives.applications.interface import Method, Reject, run_method
+from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
+from p2pledger.primitives.applications.values import decode_value
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+
+CALL_STEPS: Final = 1_000
+QUERY_STEPS: Final = 10_000
+HOOK_STEPS: Final = 1_000_000
+FAULT_ITEM: Final = "application"
+_MAX_FRAMES: Final = 20
+_MAX_MESSAGE: Final = 1_000
+
+
+class MethodFailed(Refused):
+    """A method has raised an exception. ``summary`` has its class and line, without the ``message``."""
+
+    def __init__(self, summary: str, message: str, traceback: str) -> None:
+        super().__init__(Reason.APPLICATION_FAILED)
+        self.summary, self.message, self.traceback = summary, message, traceback
+
+
+def code_in_force(books: Books, place: BlockContext) -> ApplicationCode:
+    """Return the code that the state names. Refuses with ``no_application``, or raises NodeStopped if it is missing."""
+    row = require_application(books)
+    return find_code(place.spec.network_id, row.digest, row.name)
+
+
+def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> tuple[Method, dict[str, Any]]:
+    """Return a method of this kind and its checked arguments, or refuse with ``bad_call``."""
+    method = code.methods.get(name)
+    if method is None or method.line.kind != kind:
+        raise Refused(Reason.BAD_CALL, f"there is no {kind} {name}")
+    try:
+        return method, check_arguments(method.line.parameters, decode_value(arguments) if arguments else {})
+    except ValueError as error:
+        problem = str(error) if isinstance(error, BadArguments) else "the arguments are malformed"
+    raise Refused(Reason.BAD_CALL, problem)
+
+
+def run(
+    books: Books,
+    place: BlockContext,
+    code: ApplicationCode,
+    method: Method,
+    arguments: Mapping[str, Any],
+    meter: Meter,
+    result_bytes: int = 0,
+    sender: bytes = b"",
+    payments: Mapping[bytes, int] | None = None,
+) -> bytes:
+    """Run a method, and return its encoded value: empty for None, or if ``result_bytes`` is 0.
+
+    After a refusal, the caller must discard the writes.
+    """
+    context = Context(books, place, code.methods, method, meter, sender, payments)
+    refusal: Refused | None = None
+    data = b""
+    try:
+        value = run_method(method, code.instance, context, arguments)
+        if value is not None and result_bytes:
+            data = encode_within(value, result_bytes, "the result")
+    except KeyboardInterrupt:
+        raise
+    except BaseException as error:
+        raise_if_exhausted(error)
+        reason = error.args[0] if isinstance(error, Reject) and error.args else None
+        if type(reason) is str and meter.left >= 0:
+            refusal = Refused(Reason.APPLICATION_REJECTED, reason.encode(errors="replace").decode())
+        else:
+            refusal = _describe_failure(method, error)
+    if meter.local_error is not None:
+        raise meter.local_error
+    if refusal is None and meter.left < 0:
+        summary, message = f"LimitExceeded in {method.line.name}", f"it has used more than {meter.limit:,} steps"
+        refusal = MethodFailed(summary, message, f"{summary}: {message}")
+    if refusal is None and payments and (excess := unaccepted_payments(context)):
+        asset, units = excess[0]
+        refusal = Refused(Reason.APPLICATION_REJECTED, f"overpaid: {units} {asset_text(asset)} not accepted")
+    if refusal is None:
+        return data
+    if isinstance(refusal, MethodFailed):
+        reference = books.signed.id if books.signed else b""
+        place.application_faults.append(Fault(FAULT_ITEM, reference, refusal.traceback, refusal.summary))
+    raise refusal
+
+
+def _describe_failure(method: Method, error: BaseException) -> MethodFailed:
+    frames = [
+        (frame.f_code, line)
+        for frame, line in walk_tb(error.__traceback__)
+        if str(frame.f_globals.get("__name__")).startswith(MODULE_PREFIX)
+    ]
+    place = f"{frames[-1][0].co_name}, line {frames[-1][1]}" if frames else method.line.name
+    try:
+        message = str(error)[:_MAX_MESSAGE].encode(errors="replace").decode()
+    except Exception:  # It is user code too.
+        message = ""
+    lines = [f"{code.co_filename}:{line} in {code.co_name}\n" for code, line in frames[-_MAX_FRAMES:]]
+    name = type(error).__name__
+    return MethodFailed(f"{name} in {place}", message, "".join(lines) + f"{name}: {message}".removesuffix(": "))

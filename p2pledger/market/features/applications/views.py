@@ -1,0 +1,127 @@
+"""The views of an application.
+
+The ledger cannot tell whose data a row of the store is. So in a closed network, queries and events are only for the
+readers of everything. A call's result is for whoever can name its transaction, like its receipt.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
+from p2pledger.market.features.applications.context import Meter, last_event
+from p2pledger.market.features.applications.rows import (
+    ApplicationEvent,
+    ApplicationPayment,
+    ApplicationVersion,
+    CallResultRow,
+    KeyedResultRow,
+)
+from p2pledger.market.features.applications.rules import result_lifetime_ms
+from p2pledger.market.features.applications.running import QUERY_STEPS, MethodFailed, bind_call, code_in_force, run
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.causes import ExecutedBlock, Explanation
+from p2pledger.primitives.applications.code import ApplicationCode
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import NodeStopped
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_QUERY_RESULT_BYTES, MAX_VALUE_BYTES
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.responses.applications import (
+    ApplicationInfo,
+    CallValue,
+    EventLine,
+    EventPage,
+    QueryValue,
+    VersionLine,
+)
+
+QUERY_VIEW: Final = "application_query"
+EVENT_PAGE: Final = 500
+"""The events in a page. Even the largest ones then fit a response."""
+
+
+def application(read: Reading, fields: Fields) -> ApplicationInfo:
+    """The network's application: its versions and its methods."""
+    code, entry = _require_code(read), read.place.spec.application
+    assert entry is not None
+    versions = [
+        VersionLine(int.from_bytes(key[1:5]), row.name, row.digest, row.height)
+        for key, row in read.books.rows(ApplicationVersion)
+    ]
+    methods = [each.line for each in code.methods.values() if each.line.kind in ("transaction", "query")]
+    newest = last_event(read.books) if read.scope.reads_all else 0
+    return ApplicationInfo(entry.callers, APPLICATION_ACCOUNT, tuple(versions), tuple(methods), newest)
+
+
+def application_query(read: Reading, fields: Fields) -> QueryValue:
+    """The value of one of the application's queries."""
+    name, data = fields.text("method", most=64), fields.binary("arguments", most=MAX_VALUE_BYTES)
+    _require_full_access(read)
+    code = _require_code(read)
+    block = read.place.height, read.place.time_ms
+    try:
+        method, arguments = bind_call(code, "query", name, data)
+        value = run(read.books, read.place, code, method, arguments, Meter(QUERY_STEPS), MAX_QUERY_RESULT_BYTES)
+    except MethodFailed as failure:
+        text = f"{failure.summary}: {failure.message}".removesuffix(": ")
+        return QueryValue(int(failure.reason), text, b"", *block)
+    except Refused as refusal:
+        return QueryValue(int(refusal.reason), refusal.rule, b"", *block)
+    except (MemoryError, RecursionError):
+        raise NoView("too_large", "the query has exhausted the memory or the stack") from None
+    return QueryValue(0, "", value, *block)
+
+
+def application_result(read: Reading, fields: Fields) -> CallValue:
+    """The value that a recent call has returned."""
+    name = fields.integer("height").to_bytes(8), fields.binary("transaction", 32)
+    is_keyed = bool(fields.integer("is_keyed", most=1))
+    books = read.books
+    row = books.row(CallResultRow, CallResultRow.key(*name)) or books.row(KeyedResultRow, KeyedResultRow.key(*name))
+    kept_from_ms = read.place.time_ms - result_lifetime_ms(books, read.place, is_keyed=is_keyed)
+    return CallValue(b"" if row is None else row.value, max(0, kept_from_ms))
+
+
+def application_events(read: Reading, fields: Fields) -> EventPage:
+    """A page of the application's events after a number, as far as the ledger still has them."""
+    after = fields.integer("after_number")
+    _require_full_access(read)
+    _require_application(read)
+    rows = read.books.rows(ApplicationEvent, after=ApplicationEvent.key(after.to_bytes(8)))
+    lines = [
+        EventLine(int.from_bytes(key[1:9]), row.height, row.time_ms, row.transaction, row.name, row.fields)
+        for key, row in islice(rows, EVENT_PAGE)
+    ]
+    return EventPage(tuple(lines), last_event(read.books))
+
+
+def _require_full_access(read: Reading) -> None:
+    if not read.scope.reads_all:
+        raise read.scope.refusal("the application's state")
+
+
+def _require_application(read: Reading) -> None:
+    if read.books.row(ApplicationRow, APPLICATION_KEY) is None:
+        raise NoView("no_application", "this network's genesis names no application")
+
+
+def _require_code(read: Reading) -> ApplicationCode:
+    _require_application(read)
+    try:
+        return code_in_force(read.books, read.place)
+    except NodeStopped as missing:
+        raise NoView(missing.code, missing.what) from None
+
+
+def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
+    """Return the cause of a payment to or from the application, with the name of its method."""
+    assert movement.purpose is not None, "every payment of an application names its method"
+    payment = movement.purpose.record
+    assert isinstance(payment, ApplicationPayment)
+    is_payout = movement.source == APPLICATION_ACCOUNT
+    return Explanation(
+        BusinessCause.PROGRAM_PAYOUT if is_payout else BusinessCause.PROGRAM_PAYMENT, detail=payment.method
+    )

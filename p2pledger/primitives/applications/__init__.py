@@ -1,0 +1,1 @@
+"""A user's application: its values, its interface and its loaded code (docs/reference/protocol/applications.md)."""

@@ -1,0 +1,151 @@
+"""The base class of applications, the decorators of their methods, and the reading of a class into its interface."""
+
+from __future__ import annotations
+
+import inspect
+import typing
+from collections.abc import Callable, Mapping
+from typing import Any, ClassVar, Final, NoReturn, TypeVar
+
+from p2pledger.primitives.applications.parameters import type_text
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.applications import MethodLine, MethodParameter
+
+MAX_NAME_BYTES: Final = 64
+"""The limit on the name of a class, a method or an event."""
+RESERVED_PARAMETERS: Final = ("by", "pay", "once", "timeout_s")
+"""The options of a call, which share its keyword arguments."""
+HOOKS: Final = ("setup", "migrate")
+_KIND_ATTRIBUTE: Final = "__p2pledger_kind__"
+_FunctionT = TypeVar("_FunctionT", bound=Callable[..., Any])
+
+
+class Application:
+    """The base class of an application (docs/start/applications.md).
+
+    A subclass marks its methods with ``transaction``, ``query``, ``scheduled`` and ``invariant``. It may define
+    ``setup(self, ctx)``, ``migrate(self, ctx)`` and the static method ``workload(random, number)``.
+    """
+
+    replaces: ClassVar[str] = ""
+    """The hash of a version that has stopped the network. This class then runs in its place, without a vote."""
+
+    def __setattr__(self, name: str, value: object) -> NoReturn:
+        raise AttributeError(f"self.{name} cannot be set: an application keeps all its state in ctx.store")
+
+
+class Reject(Exception):
+    """Raise it to refuse a call. All its changes and payments are undone.
+
+    ``reason`` is a short code for the caller's program, such as ``taken``, and ``detail`` is for people. The caller
+    gets the first 64 bytes of ``reason: detail``.
+    """
+
+    def __init__(self, reason: str, detail: str = "") -> None:
+        if type(reason) is not str or type(detail) is not str:
+            raise TypeError("the reason and the detail of a Reject must be str")
+        super().__init__(f"{reason}: {detail}" if detail else reason)
+        self.reason, self.detail = reason, detail
+
+
+class Call:
+    """One call of a workload, with the arguments of ``Ledger.call``. The tool that runs it chooses the signer."""
+
+    __slots__ = ("arguments", "method", "pay")
+
+    def __init__(self, method: str, /, *, pay: Mapping[str, int] | None = None, **arguments: object) -> None:
+        self.method, self.pay, self.arguments = method, pay, arguments
+
+
+def transaction(method: _FunctionT) -> _FunctionT:
+    """Mark a method that clients call with a signed transaction. It may change the store."""
+    return _mark(method, "transaction")
+
+
+def query(method: _FunctionT) -> _FunctionT:
+    """Mark a method that only reads. One node answers it, from its newest final state."""
+    return _mark(method, "query")
+
+
+def scheduled(method: _FunctionT) -> _FunctionT:
+    """Mark a method that ``Context.wake_at`` can schedule. No client can call it."""
+    return _mark(method, "scheduled")
+
+
+def invariant(method: _FunctionT) -> _FunctionT:
+    """Mark a check that sandboxes and the simulator run after each block. It fails by raising, or returning False."""
+    return _mark(method, "invariant")
+
+
+def _mark(method: _FunctionT, kind: str) -> _FunctionT:
+    if not inspect.isfunction(method) or hasattr(method, _KIND_ATTRIBUTE):
+        raise TypeError(f"@{kind} must be the only such decorator of a plain method")
+    setattr(method, _KIND_ATTRIBUTE, kind)
+    return method
+
+
+@dataclass(frozen=True, slots=True)
+class Method:
+    """A method of a loaded application, and its description."""
+
+    line: MethodLine
+    function: Callable[..., Any]
+
+
+def run_method(method: Method, instance: Application, context: object, arguments: Mapping[str, Any]) -> Any:
+    """Call a method. All user code runs below this frame, by which a node recognises a slow call."""
+    return method.function(instance, context, **arguments)
+
+
+def methods_of(kind: type[Application]) -> dict[str, Method]:
+    """Return a class's marked methods and hooks by name. Raises InvalidInput ``bad_application`` for a mistake."""
+    if kind.__init__ is not object.__init__:
+        raise _bad_method(kind, "__init__", "an application has no constructor", "Write its first state in setup")
+    methods = {}
+    for name in dir(kind):
+        member = inspect.getattr_static(kind, name)
+        marked = getattr(getattr(member, "__func__", member), _KIND_ATTRIBUTE, "")
+        if name in HOOKS and marked:
+            raise _bad_method(kind, name, f"the ledger calls it, so it cannot be a @{marked}", "Remove the decorator")
+        if marked or name in HOOKS:
+            methods[name] = Method(_describe(kind, name, marked or "hook", member), member)
+    if not any(each.line.kind == "transaction" for each in methods.values()):
+        raise InvalidInput(f"{kind.__name__} has no @transaction", code="bad_application")
+    return methods
+
+
+def _describe(kind: type, name: str, marked: str, function: Any) -> MethodLine:
+    is_lazy = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+    if not inspect.isfunction(function) or is_lazy or inspect.isgeneratorfunction(function):
+        raise _bad_method(kind, name, "it must be a plain method, without async or yield")
+    if len(name.encode()) > MAX_NAME_BYTES:
+        raise _bad_method(kind, name, f"its name has more than {MAX_NAME_BYTES} bytes")
+    declared = list(inspect.signature(function).parameters.values())
+    try:
+        hints = typing.get_type_hints(function)
+    except Exception as error:
+        raise _bad_method(kind, name, f"its annotations cannot be read: {error}") from None
+    if len(declared) < 2 or type_text(hints.get(declared[1].name)):
+        raise _bad_method(kind, name, "its first parameters must be self and ctx")
+    if marked in ("hook", "invariant") and declared[2:]:
+        raise _bad_method(kind, name, "it takes only self and ctx")
+    parameters = []
+    for each in declared[2:]:
+        if each.kind not in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY):
+            raise _bad_method(kind, name, f"{each.name} must be a named parameter")
+        if each.name in RESERVED_PARAMETERS:
+            raise _bad_method(kind, name, f"{each.name} is an option of every call", "Rename the parameter")
+        if not (text := type_text(hints.get(each.name))):
+            hint = "Use int, bool, str, bytes, Account, list[T], dict[str, T] or T | None"
+            raise _bad_method(kind, name, f"{each.name} needs the annotation of a supported type", hint)
+        if isinstance(each.default, list | dict):
+            hint = "Use None"
+            raise _bad_method(kind, name, f"the default of {each.name} would keep changes between calls", hint)
+        parameters.append(MethodParameter(each.name, text, each.default is each.empty))
+    summary = (inspect.getdoc(function) or "").partition("\n")[0]
+    return MethodLine(name, marked, tuple(parameters), summary)
+
+
+def _bad_method(kind: type, name: str, why: str, hint: str = "") -> InvalidInput:
+    return InvalidInput(f"{kind.__name__}.{name} is not valid", why=why, hint=hint, code="bad_application")

@@ -1,0 +1,87 @@
+"""The responses of the views of an application. Values are encoded as in ``primitives/applications/values.py``."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class MethodParameter:
+    """A parameter of a method. ``type`` is its annotation, such as ``list[Account]``."""
+
+    name: str
+    type: str
+    is_required: bool
+
+
+@dataclass(frozen=True, slots=True)
+class MethodLine:
+    """A method that clients can call. ``kind`` is transaction or query, and ``summary`` begins its docstring."""
+
+    name: str
+    kind: str
+    parameters: tuple[MethodParameter, ...]
+    summary: str
+
+
+@dataclass(frozen=True, slots=True)
+class VersionLine:
+    """A version of the application: its class, the SHA-256 of its file, and the first block that it has executed."""
+
+    version: int
+    name: str
+    digest: bytes
+    height: int
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationInfo:
+    """The network's application. The last of ``versions`` is in force, and ``methods`` are its methods.
+
+    ``callers`` is members or anyone. ``account`` holds the payments. ``last_event`` is the newest event's number.
+    """
+
+    callers: str
+    account: bytes
+    versions: tuple[VersionLine, ...]
+    methods: tuple[MethodLine, ...]
+    last_event: int
+
+
+@dataclass(frozen=True, slots=True)
+class QueryValue:
+    """The value of a query, or the reason code and the text of its refusal, after the block of ``height``."""
+
+    code: int
+    rule: str
+    value: bytes
+    height: int
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class CallValue:
+    """The value of a successful call. It is empty for None, and for a call before ``kept_from_ms``."""
+
+    value: bytes
+    kept_from_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class EventLine:
+    """An event of the application. ``transaction`` is empty if no call has emitted it."""
+
+    number: int
+    height: int
+    time_ms: int
+    transaction: bytes
+    name: str
+    fields: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class EventPage:
+    """Consecutive events. ``last_event`` is the number of the newest one that the ledger has."""
+
+    lines: tuple[EventLine, ...]
+    last_event: int

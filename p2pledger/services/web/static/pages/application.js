@@ -1,0 +1,43 @@
+// The network's own application: its versions, methods and newest events.
+
+import { address } from "../address.js";
+import { get } from "../api.js";
+import { h } from "../dom.js";
+import { block as blockLink, link, short, text } from "../links.js";
+import { block, empty, heading, pages, record, section, table } from "../parts.js";
+import { number, t, time } from "../words.js";
+import { visible } from "./transaction.js";
+
+const code = (written) => h("code", { dir: "ltr" }, visible(written));
+const signature = ({ name, parameters }) => `${name}(${parameters.map((each) => `${each.name}: ${each.type}`).join(", ")})`;
+
+const eventTable = ({ rows }) =>
+  rows.length ? table({
+    caption: t("application.events"),
+    rows: rows.toReversed(),
+    columns: [
+      { head: t("application.number"), cell: (line) => number(line.number), number: true },
+      { head: t("program.time"), cell: (line) => (line.transaction ? link(address("transaction", line.transaction), time(line.time)) : blockLink(line.height, time(line.time))) },
+      { head: t("application.event"), cell: (line) => code(`${line.name}(${line.text})`) },
+    ],
+  }) : empty(t("application.no_events"));
+
+export default async function ({ signal }) {
+  const title = t("menu.application");
+  const answer = await get("application").catch((error) => (error.code === "no_application" ? null : Promise.reject(error)));
+  if (!answer) return { title, body: [heading("", title), empty(t("application.none"), h("code", {}, "p2pledger docs start/applications"))] };
+  const events = await section(t("application.events"), () => pages("application/events"), eventTable, { wide: true, live: signal });
+  return {
+    title,
+    body: [
+      heading(title, text(answer.versions.at(-1).name)),
+      h("div", { class: "sections" },
+        block(t("application.methods"), record(answer.methods.map((each) => [code(signature(each)), [code(`@${each.kind}`), " ", text(each.summary)]]))),
+        block(t("application.versions"), record([
+          ...answer.versions.map((each) => [number(each.version), [code(each.name), " ", short(each.digest), " ", t("block"), " ", blockLink(each.height)]]),
+          [t("program.account"), link(address("member", answer.account), t("program.holdings"))],
+        ])),
+        events),
+    ],
+  };
+}

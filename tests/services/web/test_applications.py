@@ -1,0 +1,52 @@
+"""Calls, queries and events of an application over HTTP."""
+
+import json
+from urllib.parse import quote
+
+import pytest
+
+from p2pledger.application import Account
+from p2pledger.sync import Cluster
+from tests.market.features.applications.probe import CASH, Probe
+from tests.services.web.conftest import bearer, keypair
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(1, application=Probe, holdings={CASH: 100}, processes=False, index=True) as running:
+        yield running
+
+
+def call(cluster, web, status=200, **body):
+    key = keypair(cluster, "alice")
+    draft = web.post("application/calls", json.dumps({"by": "alice", **body}).encode(), status, **bearer(web, key))
+    if status != 200:
+        return draft
+    signature = key.sign(bytes.fromhex(draft["message"]))
+    web.post(f"drafts/{draft['id']}/signatures?key={key.public_key.hex()}&signature={signature.hex()}")
+    return web.post(f"drafts/{draft['id']}/submission")
+
+
+def test_a_call_its_result_and_its_event_are_decoded(cluster, web):
+    paid = call(cluster, web, method="take", arguments={"units": 5}, pay={CASH: 5})
+    given = call(cluster, web, method="give", arguments={"target": "bob", "units": 1})
+    web.reach(call(cluster, web, method="put", arguments={"key": "é"})["height"])
+    assert web.get(f"application/results/{paid['id']}")["value"] == 5
+    [operation] = web.get(f"transactions/{given['id']}")["transaction"]["operations"]
+    assert operation["fields"]["call"] == 'give(target="bob", units=1)'
+    assert web.get("application/queries/get?arguments=" + quote('{"key": "row"}'))["value"] == {"items": [1]}
+    [event] = web.get("application/events")["lines"]
+    assert event["fields"] == {"key": "é", "sender": Account.of_member("alice").hex()}
+    assert event["text"] == 'key="é", sender="alice"'
+    assert web.get("application")["versions"][0]["name"] == "Probe"
+
+
+def test_refusals_carry_their_reasons(cluster, web):
+    refused = call(cluster, web, method="put", arguments={"key": "b", "after": "z"})
+    assert (refused["code"], refused["rule"]) == ("application_rejected", "too_early: z is missing")
+    assert call(cluster, web, 400, method="put", arguments={"key": 1})["code"] == "bad_call"
+    assert call(cluster, web, 400, method="put", payment={})["code"] == "malformed"
+    assert web.get("application/queries/write", 400)["code"] == "application_failed"
+    assert web.get("application/queries/get?arguments=[", 400)["code"] == "malformed"
