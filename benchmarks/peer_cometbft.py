@@ -123,8 +123,13 @@ def free_ports(count: int) -> list[int]:
 
 
 @contextmanager
-def validators(count: int, settings: Mapping[str, str], programs: Path) -> Iterator[tuple[list[int], list[str]]]:
-    """Process ids of a new network, and where its nodes listen for clients."""
+def validators(
+    count: int, settings: Mapping[str, str], programs: Path, application: Sequence[str | Path] = ()
+) -> Iterator[tuple[list[int], list[str]]]:
+    """Process ids of a new network, and where its nodes listen for clients.
+
+    ``application`` is the command of an ABCI server, which gets the path of its socket.
+    """
     with tempfile.TemporaryDirectory(prefix="p2pledger-peer-") as folder:
         program = programs / "cometbft"
         _told(program, "testnet", "--v", str(count), "--o", folder, "--populate-persistent-peers=false")
@@ -135,9 +140,13 @@ def validators(count: int, settings: Mapping[str, str], programs: Path) -> Itera
             for home, port in zip(homes, ports[:count], strict=True)
         ]
         nodes: dict[Path, Launch] = {}
+        servers: dict[Path, Launch] = {}
         for number, home in enumerate(homes):
+            if application:
+                (home / "abci").mkdir()
+                servers[home / "abci"] = [*application, home / "abci/socket"], {}
             options = {
-                "proxy_app": "persistent_kvstore",
+                "proxy_app": f"unix://{home}/abci/socket" if application else "persistent_kvstore",
                 "p2p.laddr": f"tcp://127.0.0.1:{ports[number]}",
                 "p2p.persistent_peers": ",".join(peers[:number] + peers[number + 1 :]),
                 "rpc.laddr": f"tcp://127.0.0.1:{ports[count + number]}",
@@ -145,8 +154,12 @@ def validators(count: int, settings: Mapping[str, str], programs: Path) -> Itera
             }
             environment = {f"CMT_{name.upper().replace('.', '_')}": value for name, value in options.items()}
             nodes[home] = [program, "node", "--home", home], environment
-        with start_nodes(nodes) as pids:
-            yield pids, [f"127.0.0.1:{port}" for port in ports[count:]]
+        with start_nodes(servers) as server_pids:
+            until_s = time.monotonic() + _END_WITHIN_S  # A node that finds no socket waits three seconds.
+            while not all((each / "socket").exists() for each in servers) and time.monotonic() < until_s:
+                time.sleep(0.05)
+            with start_nodes(nodes) as pids:
+                yield pids + server_pids, [f"127.0.0.1:{port}" for port in ports[count:]]
 
 
 @contextmanager
@@ -195,11 +208,15 @@ def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int, progr
         return run_client(programs / "peer_cometbft", plan, size_bytes, pids, addresses)
 
 
-def run_client(program: Path, plan: Plan, size_bytes: int, pids: list[int], addresses: list[str]) -> dict[str, Any]:
+def run_client(
+    program: Path, plan: Plan, size_bytes: int, pids: list[int], addresses: list[str], transactions: Sequence[str] = ()
+) -> dict[str, Any]:
     """Load running nodes through a client with the interface of ``peers/cometbft/main.go``, and return the run."""
     moments = plan.moments()
     with ExitStack() as stack:
         work = {"nodes": addresses, "moments_s": moments, "size_bytes": size_bytes, "limit_s": plan.limit_s}
+        if transactions:
+            work["transactions"] = transactions
         command, pipe = [program], subprocess.PIPE
         client = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, preexec_fn=_tied_and_ahead)
         stack.callback(_end, client)

@@ -33,6 +33,8 @@ type plan struct {
 	MomentsS  []float64 `json:"moments_s"`
 	SizeBytes int       `json:"size_bytes"`
 	LimitS    float64   `json:"limit_s"`
+	// Optional: the transactions in base64, each beginning with its number, in place of the key-value store's.
+	Transactions []string `json:"transactions"`
 }
 
 // Seconds since the opening of the window. A transaction that was not seen committed has the moment 0.
@@ -83,7 +85,13 @@ func run(work plan) report {
 	count := len(work.MomentsS)
 	requests := make([][]byte, count)
 	for number := range requests {
-		requests[number] = request(number, "broadcast_tx_sync", "tx", transaction(number, work.SizeBytes))
+		var text string
+		if work.Transactions != nil {
+			text = work.Transactions[number]
+		} else {
+			text = transaction(number, work.SizeBytes)
+		}
+		requests[number] = request(number, "broadcast_tx_sync", "tx", text)
 	}
 	queues := make([]chan int, len(work.Nodes))
 	blocks := make(chan news, 1024)
