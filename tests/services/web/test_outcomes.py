@@ -22,7 +22,7 @@ from p2pledger.client.api.client import Client, Submission
 from p2pledger.client.api.drafts import Draft
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
-from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.transactions import SignedTransaction, sign_bundle
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
@@ -180,6 +180,18 @@ def test_a_list_has_one_outcome_for_each_transaction_in_order(cluster: Cluster, 
     again = web.post("submissions", listed(good))["lines"]
     assert [line["height"] for line in again] == [lines[0]["height"], lines[3]["height"]]
     assert round(before - float(cash(web)), 2) == 2
+
+
+@pytest.mark.slow
+def test_the_transactions_of_a_bundle_have_their_own_outcomes(cluster: Cluster, web: Web) -> None:
+    alone = payments(cluster, 3) + payments(cluster, 1, "99000000.00")
+    bodies = [SignedTransaction.decode(each).transaction for each in alone]
+    good, other, wrong_path, short = (data for _, data in sign_bundle(bodies, [keypair(cluster, "broker-1")]))
+    assert web.post("simulations", good)["code"] == "ok"
+    lines = web.post("submissions", listed([good, short, wrong_path[:-32] + bytes(32), other]))["lines"]
+    assert [line["code"] for line in lines] == ["ok", "insufficient_free", "bad_signature", "ok"]
+    caught_up(web)
+    assert keypair(cluster, "broker-1").public_key.hex() in json.dumps(web.get(f"transactions/{id_of(good)}"))
 
 
 @pytest.mark.slow
