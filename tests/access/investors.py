@@ -1,5 +1,6 @@
 """A network with registered investors, who each have a directory with only their own key."""
 
+import shutil
 import time
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -98,3 +99,12 @@ def investor_network(folder, command, *, is_closed=False, party_access=1):
         assert web.get("status")["is_closed"] is is_closed
         network.do("define", asset=SHARE, kind="security", decimals=0, issuer="CCDC", name="Acme shares")
         yield network
+
+
+def office_of(network, member):
+    """Return a member's directory, which has no other key, and no access to a node's."""
+    directory = network.folder / member
+    network.run("node", "init", member, "--kind", "client", "-d", directory)
+    shutil.copy(network.cluster.directory / f"keys/{member}.json", directory / "keys")
+    network.run("node", "join", network.folder / "network.json", "-d", directory)
+    return directory

@@ -15,8 +15,7 @@ from p2pledger.market.serving.members import MAX_SEARCHED_DRAFTS
 from p2pledger.primitives.market.drafts import PostDraft, encode_operations
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.importing import import_market_sync
-from tests.access.investors import CASH, NODE, OTHER, investor_network
-from tests.access.test_opening_holdings import office_of
+from tests.access.investors import CASH, NODE, OTHER, investor_network, office_of
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.cluster.institutions.market import market_in
 from tests.polling import await_until

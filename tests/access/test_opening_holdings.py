@@ -11,7 +11,7 @@ import trio
 from p2pledger import sync
 from p2pledger.services.importing import import_market_sync
 from p2pledger.services.importing.holdings import Holdings
-from tests.access.investors import CASH, NODE, SHARE, Network, investor_network
+from tests.access.investors import CASH, NODE, SHARE, Network, investor_network, office_of
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.released.history import environment_of, program_of
 
@@ -29,15 +29,6 @@ def load(directory, party, quantity, **options):
         return "changed"
     assert not report.problems
     return "present" if report.tables["holdings"].present else "new"
-
-
-def office_of(network, member):
-    """Return a member's directory, which has no other key, and no access to a node's."""
-    directory = network.folder / member
-    network.run("node", "init", member, "--kind", "client", "-d", directory)
-    shutil.copy(network.cluster.directory / f"keys/{member}.json", directory / "keys")
-    network.run("node", "join", network.folder / "network.json", "-d", directory)
-    return directory
 
 
 def sign_as_issuer(directory):

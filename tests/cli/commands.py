@@ -46,3 +46,11 @@ def start_together(generators: Sequence[subprocess.Popen[str]]) -> None:
 def environment(**more: str) -> dict[str, str]:
     names = {"P2PLEDGER_DIRECTORY", "P2PLEDGER_DEBUG", "FORCE_COLOR"}
     return {**{name: value for name, value in os.environ.items() if name not in names}, "NO_COLOR": "1", **more}
+
+
+def assert_keys_are_private(folder, owners):
+    contents = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    for owner in owners:
+        [path] = (folder / owner / "keys").iterdir()
+        secret = json.loads(contents[path])["secret_seed"]
+        assert [each for each, data in contents.items() if secret.encode() in data] == [path]

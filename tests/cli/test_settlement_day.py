@@ -1,7 +1,6 @@
 """A depository, two brokers and two clerks settle a day. Each directory has only its owner's keys."""
 
 import csv
-import json
 import random
 import re
 from collections import Counter
@@ -13,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
+from tests.cli.commands import assert_keys_are_private
 from tests.cluster.institutions.market import market_in
 from tests.documented_commands import commands, run_all
 from tests.polling import wait_until
@@ -27,14 +27,6 @@ OPENING = {BOND: 10**6, SHARE: 10**6, "EUR": 10**8}
 HOMES = {"Alder": "ann", "Birch": "Birch"}
 CUSTOMERS = {"Alder": "Alder/Carla", "Birch": "Birch/Dora"}
 BIRCH_MAPPING = 'price_type = "unit"\ndates = "dmy"\ndefaults.currency = "EUR"\nvalues.party.4711 = "Alder"'
-
-
-def assert_keys_are_private(folder, owners):
-    contents = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
-    for owner in owners:
-        [path] = (folder / owner / "keys").iterdir()
-        secret = json.loads(contents[path])["secret_seed"]
-        assert [each for each, data in contents.items() if secret.encode() in data] == [path]
 
 
 def test_the_tutorial(tmp_path):

@@ -18,6 +18,7 @@ ALLOWED = (
     "client",
     "core",
     "engine.forking",
+    "engine.interruption",
     "engine.system",
     "primitives",
     "services.wrappers",

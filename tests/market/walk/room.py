@@ -59,6 +59,7 @@ from p2pledger.primitives.market import (
     orders,
     parties,
 )
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
@@ -921,6 +922,10 @@ class Room:
     def authorise_venue(self) -> Operation:
         venue = account("sse") if not self.one_in(6) else account("broker")
         return instructions.AuthoriseVenue(self.person(), venue, not self.one_in(4))
+
+    def call_application(self) -> Operation:
+        """The walk's network has no application, so it must refuse this."""
+        return CallApplication(self.person(), "claim")
 
     # Offers
 

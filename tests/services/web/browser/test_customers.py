@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 import pytest
 
 from p2pledger import sync
-from tests.cli.test_settlement_day import assert_keys_are_private
+from tests.cli.commands import assert_keys_are_private
 from tests.cluster.institutions.market import Market, market_in
 from tests.documented_commands import REPOSITORY, Command, commands, run_all
 from tests.services.web.browser.conftest import Page

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from p2pledger.engine.ledger.rule import MAX_RULE_BYTES
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
@@ -16,6 +15,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.responses.matching import IN_DOUBT
 
 
