@@ -140,7 +140,7 @@ def main() -> int:
     add("--parts", nargs="+", choices=TARGETS, default=list(TARGETS))
     add("--rounds", type=int, default=3, help="runs of each system for the latency")
     add("--seconds", type=float, default=10.0, help="of each run for the rate, after the warm-up")
-    add("--offers", nargs=2, type=int, default=[2_000, 600], metavar=("OURS", "PEER"), help="the first rates")
+    add("--offers", nargs=2, type=int, default=[2_400, 650], metavar=("OURS", "PEER"), help="the first rates")
     add("--programs", default="", metavar="DIR", help="use the programs there, and build nothing")
     options = parser.parse_args()
     if min(options.rounds, options.seconds, *options.offers) <= 0:

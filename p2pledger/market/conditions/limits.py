@@ -29,6 +29,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, WakeProgram
@@ -42,7 +43,8 @@ KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, Limit
 """The kinds of limit, in the order in which a leg stores their usage."""
 _ONE_PER_HOLDING: Final = (LimitKind.CREDIT, LimitKind.TRUST)
 _VOLUNTARY: Final = tuple(
-    kind.code for kind in (Transfer, TakeOffer, EnterTradingOrder, DeployProgram, CallProgram, WakeProgram)
+    kind.code
+    for kind in (Transfer, TakeOffer, EnterTradingOrder, DeployProgram, CallProgram, WakeProgram, CallApplication)
 )
 
 
@@ -172,7 +174,7 @@ class TrustGuard:
     """Keeps new units within the receiver's trust limit. Units that are already owed are always accepted.
 
     asks        when an account with a trust limit receives units by a transfer, an offer, a fill, an issue, a payment
-                or from a program
+                or from a program or the application
     refuses     over_limit
     """
 

@@ -70,6 +70,14 @@ def test_a_refused_payout_moves_nothing_and_can_be_caught(sandbox):
     assert sandbox.call("take", by="bob", units=104, pay={CASH: 104}).value == 110
 
 
+def test_a_payout_respects_the_trust_limit_of_its_receiver(sandbox):
+    sandbox.call("take", by="alice", units=10, pay={CASH: 10})
+    limit = sandbox.operation("set_limit", grantor="alice", account="alice", kind="trust", asset=CASH, limit=91)
+    assert execute(sandbox, limit) == Reason.OK
+    assert rejection(sandbox.call, "give", by="bob", target="alice", units=2) == ("payout_refused", "over_limit")
+    assert sandbox.call("give", by="bob", target="alice", units=1).value == "paid"
+
+
 def test_a_plain_transfer_to_the_application_is_refused(sandbox):
     transfer = sandbox.operation("transfer", source="alice", target=APPLICATION_ACCOUNT.hex(), asset=CASH, amount=1)
     assert execute(sandbox, transfer) == Reason.PROGRAM_ACCOUNT
