@@ -29,8 +29,8 @@ from tests.market.features.settlement.sides import (
     venue_trade,
     with_venue,
 )
-from tests.market.market_world import BOND, CASH, account
-from tests.market.trading import TODAY, instruct, leg, state
+from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.trading import TODAY, affirm, dvp, instruct, leg, state
 
 
 @pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
@@ -306,3 +306,13 @@ def test_sides_that_wait_at_the_upgrade_match_new_ones_and_know_earlier_reports(
     send(world, purchase(quantity=3, price=300), doubtful := sale("S2"), purchase("P2"))
     assert (state_of(world, sold), state_of(world, doubtful)) == ("matched", "conflicting")
     assert outcome(world) == (10, 12, 0)
+
+
+@pytest.mark.parametrize(("rules_version", "verdict"), [(8, "ok"), (9, "retired")])
+def test_a_bare_affirmation_does_not_repeat_a_trade_that_has_retired(rules_version, verdict):
+    world = founded(rules_version=rules_version, retention_days=1)
+    sold, purchased = instruct("alice", dvp("alice", "bob"), "bob"), instruct("bob", dvp("alice", "bob"), "alice")
+    world.do([sold, affirm(sold, "bob")], "alice", "bob")
+    world.do(purchased, "bob")
+    world.pass_days(4)
+    assert world.judged(affirm(purchased, "alice"), "alice")[0] == verdict

@@ -23,12 +23,14 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.entry.repeats import has_terms, settled_in_parts
 from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, Processing, legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -144,6 +146,12 @@ def find_own_side(
         rivals += [*(key for key, other in sides.items() if _subject(other) == _subject(statement)), *affirmed]
     if rivals:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be your instruction {rivals[0].hex()[:16]}")
+    # A retired rival cannot be compared. Only an instruction that has been due for as long can equal it.
+    for key in affirmed if place.has(Gate.PLACE_OF_TRADE) else ():
+        due_ms = require_calendar(books, row.calendar).time_ms(row.settle_day, 0)
+        is_old = due_ms + place.spec.parameters.retention_days * DAY_MS <= place.time_ms
+        if is_old and books.row(InstructionRow, key) is None:
+            raise Refused(Reason.RETIRED, f"it may repeat retired trade {key.hex()[:16]}")
     return None
 
 
