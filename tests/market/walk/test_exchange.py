@@ -5,12 +5,25 @@ from pkgutil import resolve_name
 import pytest
 
 from p2pledger import _reference
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.exchange.rows import rank_of
+from p2pledger.market.features.settlement.credit.commitments import Position
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ServiceBond
+from p2pledger.primitives.market.credit import CommitUnits
+from p2pledger.primitives.market.instructions import AuthoriseVenue
+from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBook, SetBookPhase, Side, book_id
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import day_text
+from tests.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, account
 from tests.market.walk import sessions, stage
+from tests.market.walk.exchange import FEN
+from tests.market.walk.room import SeededDice
 from tests.market.walk.session_runs import play
 from tests.market.walk.tally import Tally
-from tests.market.walk.walker import walk_leg
+from tests.market.walk.walker import Walker
 
 ENDS = (
     "book_closed", "expelled", "expired", "expired at the close", "holder_limit", "ineligible", "not_filled",
@@ -35,14 +48,46 @@ def test_sessions_meet_every_fill_auction_and_cancellation():
     assert not missing
 
 
+def _walker_after(*transactions):
+    """Return a walker that has sent each list of operations in a block of its own."""
+    walker = Walker.on("pos", SeededDice.of(0), Tally())
+    for operations in transactions:
+        walker.send([walker.room.transaction(operations(walker.room))], walker.room.now_ms)
+    assert walker.tally.refused == {"ok": len(transactions)}
+    return walker
+
+
+def _daily_coupons(day):
+    terms = {
+        "contractType": "PAM", "contractRole": "RPA", "statusDate": day_text(day), "currency": asset_text(CASH),
+        "initialExchangeDate": day_text(day), "maturityDate": day_text(day + 9), "notionalPrincipal": "1",
+        "nominalInterestRate": "3.65", "dayCountConvention": "A365", "cycleOfInterestPayment": "P1D",
+    }  # fmt: skip
+    return ServiceBond(account("issuer"), BOND_ACROSS, 100, Terms.read(terms).encode())
+
+
 @pytest.mark.slow
 def test_a_coupon_is_announced_and_paid_in_one_block():
-    play(1168, Tally())
+    walker = _walker_after(lambda room: [_daily_coupons(room.today)])
+    books = walker.stage.books
+    announced = {key for key, _ in books.rows(ActionRow)}
+    walker.send([], walker.stage.now_ms + 2 * DAY_MS)
+    new = [row for key, row in walker.stage.books.rows(ActionRow) if key not in announced]
+    assert ActionStatus.PAID in {row.status for row in new}
+    walker.finish()
 
 
 @pytest.mark.slow
 def test_a_venues_order_takes_its_reserve_from_committed_cash():
-    walk_leg(75, 1, 500, Tally(), is_fast=True)
+    venue, alice = account("sse"), account("alice")
+    book = SetBook(venue, "BOND", BOND, CASH, FEN, 1)
+    opening = SetBookPhase(venue, book_id(venue, "BOND"), BookPhase.CONTINUOUS)
+    bid = EnterTradingOrder(venue, bytes(16), opening.book, Side.BUY, 10, 20 * FEN, account=alice)
+    grants = AuthoriseVenue(alice, venue, True), CommitUnits(alice, venue, CASH, 500)
+    walker = _walker_after(lambda _: [book, opening, *grants], lambda _: [bid])
+    committed = Spot(Bucket.COMMITTED, Position(alice, CASH, venue).reference)
+    assert amount_in(walker.stage.books, CASH, alice, committed) == 300
+    walker.finish()
 
 
 def _newest_first(_):

@@ -1,10 +1,18 @@
 """Each business of the episodes leaves only standing data, and the walk finds planted faults of retention."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import retired
 from p2pledger.market.conditions.corporate_actions import ActionOf
+from p2pledger.market.conditions.reorganisations import Closure
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
+from tests.market.features.corporate_actions.reorganising import outturn, terms_of
+from tests.market.market_world import BOND, CASH, OTHER_CASH
+from tests.market.trading import offer
 from tests.market.walk.episodes import BUSINESSES, backlog, draw_episode, freeze, income, new_calendar
 from tests.market.walk.retention import open_business
 from tests.market.walk.room import SeededDice
@@ -48,5 +56,17 @@ def test_a_retired_record_that_is_made_again_is_found(monkeypatch):
 
 
 @pytest.mark.slow
-def test_guarantees_retire_after_a_grace_period_that_ends_in_a_full_block():
-    walk_leg(76, 11, 500, Tally(), is_fast=True)
+def test_the_wind_up_outlasts_a_grace_period_that_ends_in_a_full_block():
+    walker = Walker.on("pos", SeededDice.of(2), Tally(), is_fast=True, retains="genesis")
+    room, stage = walker.room, walker.stage
+    conversion = replace(terms_of(Kind.CONVERSION, outturn(BOND, 1), default=1), record_day=room.today)
+    walker.send([room.transaction([Issue(BOND, conversion.by, 30_000), conversion])], room.now_ms)
+    walker.pause(2)
+    [(_, closure)] = stage.books.rows(Closure)
+    expiry = {"gives": CASH, "takes": OTHER_CASH, "expires_ms": closure.grace_end_ms - 2}
+    walker.send([room.transaction([offer(**expiry) for _ in range(100)])], room.now_ms)
+    assert walker.tally.refused == {"ok": 2}
+    walker.end_grace_periods()
+    assert walker.tally.others["grace periods that ended in a full block"]
+    walker.pause(1)
+    assert not list(stage.books.rows(Closure))

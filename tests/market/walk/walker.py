@@ -10,6 +10,7 @@ from functools import lru_cache
 from p2pledger.engine.ledger import books
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.market.conditions.reorganisations import Closure
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import DAY_MS
@@ -147,6 +148,16 @@ class Walker:
                 break
             self.send([], stage.now_ms + 1)
 
+    def end_grace_periods(self) -> None:
+        """Run until all have ended. A pause is an outage, which would renew one and so keep its register closed."""
+        stage = self.stage
+        end_ms = max((row.grace_end_ms for _, row in stage.books.rows(Closure)), default=0)
+        while stage.now_ms < end_ms:
+            self.send([], max(stage.now_ms + 1, min(end_ms, next_work_ms(stage.version) or end_ms)))
+        is_full = end_ms and (next_due_ms(stage.version) or end_ms) < end_ms
+        self.tally.others["grace periods that ended in a full block"] += bool(is_full)
+        self._catch_up()  # Other tasks of that moment may have used up the last block's budget.
+
     def wind_up(self) -> None:
         """End the business, let all periods pass, and check that no finished row is left."""
         stage, room = self.stage, self.room
@@ -157,11 +168,7 @@ class Walker:
             if number % 2:
                 retention.ask_views(stage)
         for days in _PAUSES_DAYS if retention.leaks(stage) else ():  # Business may have ended in the last pause.
-            # Each pause is an outage, which renews a grace period and so keeps its register closed.
-            end_ms = max((row.grace_end_ms for _, row in stage.books.rows(Closure)), default=0)
-            while stage.now_ms < end_ms:
-                self.send([], max(stage.now_ms + 1, min(end_ms, next_work_ms(stage.version) or end_ms)))
-            self._catch_up()  # Other tasks of that moment may have used up the last block's budget.
+            self.end_grace_periods()
             self.pause(days)
         assert not (leaks := retention.leaks(stage)), f"finished rows stay in the state: {dict(leaks)}"
         self.tally.others["legs that left no finished row"] += 1

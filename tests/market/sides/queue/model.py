@@ -39,6 +39,7 @@ class Trade:
     """The holdings that were short at the last attempt, in the order of the legs."""
     waits_for: dict = field(default_factory=dict)
     """The balance at which each holding serves the trade."""
+    is_in_circle: bool = False
     holders: set = field(default_factory=set)
     high_priority: set = field(default_factory=set)
 
@@ -118,6 +119,9 @@ class Model:
 
     def fund(self, account, asset, amount):
         self.balances[account, asset] += amount
+        circles = (trade for trade in self.open.values() if trade.is_in_circle)
+        is_unrelated = any((account, asset) not in trade.waits_for for trade in circles)
+        self.counts["rare", "units are issued elsewhere while a circle waits"] += is_unrelated
 
     def transfer(self, account, receiver, asset, amount):
         _require(self.balances[account, asset] >= amount)
@@ -191,6 +195,9 @@ class Model:
                 short = [account for account, _ in self._shortfalls([trade])]
                 debtors = [trade.terms.seller] if trade.terms.seller in short else short  # Securities come first.
                 side = "seller" if trade.terms.seller in debtors else "buyer"
+                self.counts["rare", "a trade in a circle is fined"] += trade.is_in_circle and len(short) == 2
+                is_other_side = bool(trade.lacks and debtors) and trade.lacks[0][0] != debtors[0]
+                self.counts["rare", "the cut-off blames another side than the last attempt"] += is_other_side
                 cause = f"{side} short" if len(short) == 1 else f"both short and {side} pays"
             for debtor in debtors:
                 self.penalties.charge(self.now, self.today, trade.terms, debtor, cause)
@@ -234,14 +241,24 @@ class Model:
 
         def loses(rival):
             verdicts = {first.rank(account) < rival.rank(account) for account, _ in contested(rival)}
+            self.counts["rare", "a group and a rival rank first in one holding each"] += (
+                len(verdicts) == 2 <= len(group)
+            )
             return first.seniority() < rival.seniority() if len(verdicts) == 2 else verdicts == {True}
 
         for holding, debit in debits.items():
-            ahead = [x for x in queues.get(holding, ()) if x.rank(holding[0]) < first.rank(holding[0]) and not loses(x)]
+            before = [x for x in queues.get(holding, ()) if x.rank(holding[0]) < first.rank(holding[0])]
+            ahead = [x for x in before if not loses(x)]
             ahead = [x for x in ahead if not x.holders and not self._shortfalls([x])]  # The others block nobody.
             owed = sum(leg.amount for x in ahead for leg in x.legs if leg.source == holding)
-            if ahead and (any(map(contested, ahead)) or debit + owed > self.balances[holding]):
+            is_contested = any(map(contested, ahead))
+            if ahead and (is_contested or debit + owed > self.balances[holding]):
+                self.counts["rare", "a trade wins against the head, and waits for the next"] += loses(before[0])
+                self.counts["rare", "a trade waits for several that it could pass alone"] += not is_contested
                 return holding
+            self.counts["rare", "an urgent trade passes others in an ample holding"] += bool(
+                ahead and first.high_priority
+            )
         return None
 
     def _choose_holding(self, firsts):
@@ -291,7 +308,7 @@ class Model:
 
     def _attempt(self, trade, occasion):
         trade.first_attempt, trade.last_attempt, trade.is_queued = None, self.now, True
-        trade.lacks, trade.waits_for = (), {}
+        trade.lacks, trade.waits_for, trade.is_in_circle = (), {}, False
         if trade.holders:
             return
         shortfalls = self._shortfalls([trade])
@@ -306,6 +323,10 @@ class Model:
     def _resolve_gridlock(self, first):
         group = [first]
         failing = sorted((trade for trade in self.open.values() if trade.lacks), key=Trade.seniority)
+        covered = [trade for trade in failing if not self._shortfalls([trade])]
+        would_fund = any(leg.target in first.lacks for trade in covered for leg in trade.legs)
+        has_priority = any(trade.high_priority for trade in self.open.values())
+        self.counts["rare", "a group leaves a covered trade to the priorities"] += would_fund and has_priority
         failing = [trade for trade in failing if self._shortfalls([trade])]  # The others are served by their rank.
         for holding in (holding for member in group for holding in self._shortfalls([member])):
             for trade in failing:
@@ -315,17 +336,19 @@ class Model:
                     group.append(trade)
         if len(group) == 1:
             return
-        for _ in range(3):
+        for search in range(3):
             candidates = group, *([first, other] for other in group[1:])
             covered = next((each for each in map(self._drop_uncovered, candidates) if first in each), [])
             if needed_by_others := self._holding_needed_by_others(first, covered):
                 first.waits_for[needed_by_others] = 0
                 return
             if not (stuck := self._stuck_legs(covered)):
+                self.counts["rare", "a group settles without the trade that stopped it"] += bool(search and covered)
                 for trade in covered:
                     self._settle(trade, "in a pair" if len(covered) == 2 else "in a larger group")
                 return
             self.counts["unsettled", "circle"] += 1
+            first.is_in_circle = True
             for _, holding, needed in stuck:
                 first.waits_for[holding] = min(needed, first.waits_for.get(holding, needed))
             if (last := stuck[-1][0]) is first:

@@ -90,6 +90,7 @@ class Penalties:
         self.counts["prices", "published late"] += penalty.price.published > cut_off(day)
 
     def correct(self, price, cents):
+        self.counts["rare", "a price is corrected twice in one block"] += any(x is price for x in self.corrected)
         price.cents = cents
         self.corrected.append(price)
 

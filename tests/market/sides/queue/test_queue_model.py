@@ -119,22 +119,24 @@ def test_a_late_affirmation_waits_for_the_settlement_time(market):
 
 
 HARD_SEEDS = {
-    "a group and an urgent rival rank first in one holding each": 133,
-    "winning against the head passes no other trade": 280,
-    "an urgent sale does not wait for ample money": 352,
-    "an urgent purchase leaves the bonds that two better sales need together": 405,
-    "a retry does not move a penalty": 324,
-    "a group does not override a priority": 501,
-    "an unrelated change does not retry a circle": 765,
-    "a group settles without the trade that stops it": 939,
+    "a group and a rival rank first in one holding each": 133,
+    "a trade wins against the head, and waits for the next": 280,
+    "an urgent trade passes others in an ample holding": 352,
+    "a trade waits for several that it could pass alone": 405,
+    "the cut-off blames another side than the last attempt": 9,
+    "a trade in a circle is fined": 324,
+    "a group leaves a covered trade to the priorities": 501,
+    "units are issued elsewhere while a circle waits": 765,
+    "a group settles without the trade that stopped it": 939,
     "a price is corrected twice in one block": 1280,
 }
+"""Situations that the model counts, and a seed that reaches each."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("case", HARD_SEEDS)
 def test_a_rare_situation(market, case):
-    play_seeds(market, [HARD_SEEDS[case]])
+    assert play_seeds(market, [HARD_SEEDS[case]])["rare", case], "the seed no longer reaches its situation"
 
 
 @pytest.mark.slow
