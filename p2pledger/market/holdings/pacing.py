@@ -8,7 +8,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable
 from itertools import islice
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, RowT
 from p2pledger.engine.ledger.rule import BlockContext
@@ -17,6 +17,7 @@ from p2pledger.market.holdings.due import DueKind, is_scheduled, next_due_ms, sc
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import since
 
 SLOT_MS: Final = 250
 TASK_SLOT_MS: Final = 500
@@ -62,6 +63,8 @@ class Pass(PartRow):
     due_ms: int = 0
     is_urgent: bool = False
     requested_ms: int = 0
+    cut_off_ms: Annotated[int, since(9)] = 0
+    """The cut-off that an urgent pass completes, if any."""
 
 
 def pass_of(books: Books, kind: DueKind) -> Pass | None:
@@ -77,11 +80,11 @@ def request_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
         books.put(Pass, Pass.key(bytes((kind,))), replace(row, repeats=bool(row.after), requested_ms=place.time_ms))
 
 
-def request_urgent_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
-    """Restart a pass, with its pages ahead of all due tasks. Its visits must take their rows off the list."""
+def request_urgent_pass(books: Books, place: BlockContext, kind: DueKind, cut_off_ms: int = 0) -> None:
+    """Restart a pass, with its pages ahead of all due tasks."""
     if (row := pass_of(books, kind)) is not None:
         unschedule(books, row.due_ms, kind, bytes(32))
-    _schedule_page(books, place, kind, Pass(is_urgent=True))
+    _schedule_page(books, place, kind, Pass(is_urgent=True, cut_off_ms=cut_off_ms))
 
 
 def advance_pass(

@@ -290,6 +290,21 @@ def deliver_on_credit(cycle: Cycle, trade: Trade) -> Refused | None:
     return None
 
 
+def try_delivery(cycle: Cycle, trade: Trade) -> Refused | None:
+    """Return the refusal that a trade's securities alone would meet. Nothing is written."""
+    books = cycle.books
+    mark = books.savepoint()
+    try:
+        draw_commitments(books, cycle.place, trade.identifier, trade.row, 0)
+        _deliver(books, cycle.place, trade, cycle.market.money)
+    except Refused as refusal:
+        refusal.__context__ = None  # As in ``attempt_gross``.
+        return refusal.with_traceback(None)
+    finally:
+        books.roll_back_to(mark)
+    return None
+
+
 def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
     """Return whether all payers and payees are members, and no net debit would exceed its cap or its cover."""
     books, market = cycle.books, cycle.market

@@ -5,22 +5,22 @@ A payer's *room* is the lesser of its cap and its cover's value, less its net de
 
 from __future__ import annotations
 
-from itertools import islice
-
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
-from p2pledger.market.features.netting.admission import deliver_on_credit, has_room, may_use_credit
+from p2pledger.market.features.netting.admission import deliver_on_credit, has_room, may_use_credit, try_delivery
 from p2pledger.market.features.netting.cycles import Cycle
 from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
 from p2pledger.market.features.settlement.obstacles import OVER_CAP, CapRefused, short_leg_of
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.queue.rows import WaitForRoom
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.features.settlement.settling import attempt_gross
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.holdings.pacing import PAGE_ROWS, advance_pass
-from p2pledger.primitives.chain.work import LEG_WORK
+from p2pledger.market.holdings.pacing import advance_pass, pass_of, request_urgent_pass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 
 
@@ -37,27 +37,35 @@ def attempt_with_credit(
     trade = Trade(identifier, row, legs_of(books, identifier))
     if trade.legs[number].asset != market.money:
         return refusal
-    if may_use_credit(cycle := Cycle(books, place, market), trade):
+    cycle, rule = Cycle(books, place, market), ""
+    if may_use_credit(cycle, trade):
         return deliver_on_credit(cycle, trade)
-    is_member = member_of(books, market, trade.legs[number].giver) is not None
-    return CapRefused(Refused(refusal.reason, OVER_CAP if is_member else ""), number, AssetKind.MONEY)
+    if not has_room(cycle, trade):
+        rule = OVER_CAP if member_of(books, market, trade.legs[number].giver) else ""
+    elif (stopped := try_delivery(cycle, trade)) is not None:  # The trade must settle gross, as under an order.
+        return stopped
+    return CapRefused(Refused(refusal.reason, rule), number, AssetKind.MONEY)
 
 
 def requeue_capped_page(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: requeues those of a page of trades that now have room. The cost is their legs."""
+    """Scheduled task: requeues those of a page of trades that now have room. The cost is their legs.
+
+    With a cut-off as its reference, it makes a pending pass urgent. So room from the day's last block still counts.
+    """
+    if (under_way := pass_of(books, DueKind.REQUEUE_CAPPED)) is None:
+        return 1
+    if any(reference):
+        request_urgent_pass(books, place, DueKind.REQUEUE_CAPPED, int.from_bytes(reference))
+        return 1
 
     def visit(_: bytes, entry: WaitForRoom) -> int:
-        row = require_instruction(books, entry.instruction)
+        row, now = require_instruction(books, entry.instruction), place
+        calendar, cut_off_ms = require_calendar(books, row.calendar), under_way.cut_off_ms
+        if cut_off_ms and cut_off_ms == calendar.cut_off_ms(calendar.day_of(cut_off_ms)):
+            now = replace(place, time_ms=as_of_cut_off(books, place, row.calendar, cut_off_ms).as_of_ms)
         trade, market = Trade(entry.instruction, row, legs_of(books, entry.instruction)), market_of(books, row.calendar)
-        if market is not None and has_room(Cycle(books, place, market), trade):
-            enqueue(books, place, entry.instruction, row)
+        if market is not None and has_room(Cycle(books, now, market), trade):
+            enqueue(books, now, entry.instruction, row)
         return row.leg_count
 
     return advance_pass(books, place, DueKind.REQUEUE_CAPPED, WaitForRoom, visit)
-
-
-def requeue_purchases(books: Books, place: BlockContext, account: bytes) -> None:
-    """Requeue a member's oldest trades that wait for room. Unlike the pass, this counts in the day's last block."""
-    for _, entry in list(islice(books.rows(WaitForRoom, WaitForRoom.prefix(account)), PAGE_ROWS)):
-        place.effort.add(LEG_WORK)
-        enqueue(books, place, entry.instruction, require_instruction(books, entry.instruction))

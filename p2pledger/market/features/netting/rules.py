@@ -24,7 +24,6 @@ from p2pledger.market.conditions.markets import (
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.orders import name_of
 from p2pledger.market.conditions.valuation import is_haircut
-from p2pledger.market.features.netting.caps import requeue_purchases
 from p2pledger.market.features.netting.closing import begin_closing
 from p2pledger.market.features.netting.cover import Debt, Prices, cover_of, end_membership, order_on_cover
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, cycle_id
@@ -214,7 +213,6 @@ class JoinMarketRule:
             _require(market.members < MOST_MEMBERS, f"a market has at most {MOST_MEMBERS} members")
             books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members + 1))
         books.put(Member, Member.key(market.id, account), Member(operation.cap))
-        requeue_purchases(books, place, account)
 
 
 class PostCoverRule:
@@ -237,7 +235,6 @@ class PostCoverRule:
         _require(is_eligible, "the asset is not eligible as cover")
         permissions.require(books, place, account, code, asset=asset, amount=amount)
         move(books, place, Movement(asset, account, FREE_SPOT, account, market.cover_spot, amount, Cause.OWNER, code))
-        requeue_purchases(books, place, account)
 
 
 class WithdrawCoverRule:

@@ -11,8 +11,10 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SetPriority, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, SetHold
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.responses.views import Tasks
+from tests.market.authority import by_authority
 from tests.market.features.netting import house as netting
 from tests.market.features.netting.house import NET, SSE, capped, house, is_settled, join, publish, traded
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, DAVE, RULES, agreed, chain, run, tasks
@@ -138,6 +140,31 @@ def test_a_higher_cap_in_the_last_block_settles_the_purchase():
     room = [Issue(SHARE, BOB, 20), PostCover(BOB, NET, SHARE, 20), JoinMarket(BOB, NET, CASH, 10_000)]
     world.do(room, "issuer", "bob", "sse", at_ms=CUT_OFF_MS)
     assert (fined(world), is_settled(world, purchase)) == (set(), True)
+
+
+def test_a_seller_that_joins_in_the_last_block_lets_its_buyer_use_the_cap():
+    world = with_penalties(capped())
+    world.do(Issue(BOND, DAVE, 10), "issuer")
+    purchase = netting.trade(world, "dave", "bob")
+    run(world, CUT_OFF_MS - 1)
+    world.do(JoinMarket(DAVE, NET, CASH, 0), "dave", "sse", at_ms=CUT_OFF_MS)
+    assert (fined(world), is_settled(world, purchase)) == (set(), True)
+
+
+def test_room_that_comes_after_the_cut_off_is_too_late():
+    world, purchase = over_the_cap()
+    run(world, CUT_OFF_MS)
+    room = [Issue(SHARE, BOB, 20), PostCover(BOB, NET, SHARE, 20), JoinMarket(BOB, NET, CASH, 10_000)]
+    world.do(room, "issuer", "bob", "sse", at_ms=CUT_OFF_MS + 1)
+    assert (fined(world), is_settled(world, purchase)) == ({(BOB, CAROL)}, False)
+
+
+def test_a_buyer_with_room_does_not_pay_for_a_sellers_frozen_units():
+    world = with_penalties(capped())
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=95), "regulator", "court")
+    world.do(sale := traded([leg("bob", "alice", CASH, 1_000), leg("alice", "bob", BOND, 10)]), "sse")
+    assert fined(world) == set()
+    assert obstacle_of(world.books, sale.id).cause is ObstacleKind.FROZEN
 
 
 def test_a_sale_makes_room_for_the_purchase():

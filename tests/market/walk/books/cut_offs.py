@@ -22,7 +22,7 @@ from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import has_defaulted, market_of, next_cycle_ms
 from p2pledger.market.conditions.orders import rows_over
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.netting.admission import has_room, settle_against_cap
+from p2pledger.market.features.netting.admission import may_use_credit, settle_against_cap
 from p2pledger.market.features.netting.cycles import Cycle
 from p2pledger.market.features.netting.novation import Trade
 from p2pledger.market.features.settlement.credit.usage import committed_to
@@ -133,7 +133,7 @@ class CutOffs:
                 yield f"trade {key.hex()[:8]} of {name(row.by)} {LEFT_OPEN}"
             elif not row.is_locked and fail_rules_of(books, calendar.name) is not None:
                 able = {who for state in (cut_off.books, books) for who in self._able(state, place, key)}
-                needs_payer = reason in _CURABLE and bool(able) and not _is_exempt(books, key)
+                needs_payer = reason in _CURABLE and bool(able) and not _is_exempt(books, place, key)
                 self._fails.append(Fail(calendar, day, key, frozenset(able), needs_payer))
 
     def _is_due(self, cut_off: CutOff, key: bytes, row: InstructionRow) -> bool:
@@ -202,20 +202,23 @@ def _try_alone(books: Books, place: BlockContext, key: bytes, row: InstructionRo
 
 
 def _short_of(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> set[bytes]:
-    """Return the deliverers that lack units. A payer with room under its cap lacks no money."""
+    """Return the deliverers that lack units. A payer that may use its cap lacks no money."""
     legs, market, committed = legs_of(books, key), market_of(books, row.calendar), committed_to(books, key, row)
     needed = needed_units(legs)
     if market is not None and market.mode is NettingMode.CASH:
-        if has_room(Cycle(Books(books.state), place, market), Trade(key, row, legs)):
+        if may_use_credit(Cycle(Books(books.state), place, market), Trade(key, row, legs)):
             needed = {side: units for side, units in needed.items() if side[1] != market.money}
     return {x[0] for x, units in needed.items() if usable_units(books, place, *x) + committed.get(x, 0) < units}
 
 
-def _is_exempt(books: Books, key: bytes) -> bool:
-    """Return whether an asset cannot move, a side is frozen for good, or one firm is on both sides."""
+def _is_exempt(books: Books, place: BlockContext, key: bytes) -> bool:
+    """Return whether an asset cannot move, an order holds the units that a side needs, or one firm is on both sides."""
     legs = [leg for leg in legs_of(books, key) if not leg.is_charge]
     if any(books.asset(leg.asset).flags & _CANNOT_MOVE for leg in legs):
         return True
     if any(over.holds_everything for leg in legs for *_, over in rows_over(books, leg.asset, leg.giver)):
         return True
+    for leg in (leg for leg in legs if any(rows_over(books, leg.asset, leg.giver))):
+        if usable_units(books, place, leg.giver, leg.asset) < leg.amount <= books.holding(leg.asset, leg.giver).free:
+            return True
     return all(holder_of(books, leg.giver) == holder_of(books, leg.taker) for leg in legs)

@@ -147,8 +147,7 @@ def _wait_for_cure(
     if obstacle.waits_for_units:
         depends_on_rule = _wait_for_units(books, place, identifier, row, legs, legs[obstacle.leg])
     if obstacle.cause is ObstacleKind.CAP:
-        key = WaitForRoom.key(legs[obstacle.leg].giver, seniority(identifier, row))
-        add_entries(books, identifier, {key: WaitForRoom(identifier)})
+        _wait_for_room(books, place, identifier, row)
     if depends_on_rule and is_served:
         wait_for_rule(books, place, identifier, row)
         _wait_for_permission(books, place, require_calendar(books, row.calendar))
@@ -192,6 +191,15 @@ def expect_receipts(
         assets, order = {holding[:16] for holding in lacking}, seniority(identifier, row)
         keys = [entry_key(ExpectedReceipt, leg.asset + leg.taker, order) for leg in legs if assets != {leg.asset}]
         add_entries(books, identifier, dict.fromkeys(keys, ExpectedReceipt(identifier)))
+
+
+def _wait_for_room(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """List a trade for the pass over caps, and have a pending pass completed when the cut-off has passed."""
+    add_entries(books, identifier, {WaitForRoom.key(seniority(identifier, row)): WaitForRoom(identifier)})
+    calendar = require_calendar(books, row.calendar)
+    if (day := open_day(calendar, place.time_ms)) is not None and not place.cut_off_ms:
+        cut_off_ms = calendar.cut_off_ms(day)
+        schedule(books, cut_off_ms + 1, DueKind.REQUEUE_CAPPED, cut_off_ms.to_bytes(32))
 
 
 def _wait_for_permission(books: Books, place: BlockContext, calendar: CalendarRow) -> None:

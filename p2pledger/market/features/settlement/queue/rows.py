@@ -90,7 +90,7 @@ class WaitForRule(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class WaitForRoom(PartRow):
-    """A trade that waits for room under a net debit cap, keyed by the payer and its seniority."""
+    """A trade that waits for room under a net debit cap, keyed by its seniority."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 25
