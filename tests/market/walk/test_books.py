@@ -85,6 +85,7 @@ def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, business, dist
     monkeypatch.setattr(gate, "since", NEWEST_RULES + 1)
     if gate is Gate.RETRY_WHEN_FUNDED:  # The queue has replaced it.
         monkeypatch.setattr(Gate.SETTLEMENT_QUEUE, "since", NEWEST_RULES + 1)
+        monkeypatch.setattr(Gate.RECORDED_OBSTACLES, "since", NEWEST_RULES + 1)
     if gate is Gate.NO_FAULT_NO_PENALTY:  # The assessment as of the cut-off applies the exemptions too.
         monkeypatch.setattr(Gate.PENALTIES_BY_DATE, "since", NEWEST_RULES + 1)
     with pytest.raises(AssertionError, match=finding):

@@ -253,6 +253,12 @@ def test_a_venue_pays_the_buyer_for_its_hold():
     assert "buy_in" not in tasks(world, BOB)
 
 
+def test_the_payee_of_a_payment_pays_for_its_hold():
+    world, payment = with_penalties(house(NettingMode.GROSS, bob={CASH: 10**6})), leg("bob", "alice", CASH, 10**6)
+    world.do(SetHold(matched(world, [payment], calendar=NET), ALICE, True), "alice")
+    assert fined(world) == {(ALICE, BOB)}
+
+
 # Parts
 
 

@@ -32,6 +32,7 @@ from p2pledger.market.features.settlement.fails.settings import fail_rules_of
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, participants_of
 from p2pledger.market.features.settlement.settling import attempt_gross
 from p2pledger.market.holdings.due import Due, DueItem, DueKind
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
 from tests.market.walk.books.charges import needed_units
@@ -68,8 +69,8 @@ class Fail:
 
 
 class CutOffs:
-    def __init__(self, counts: Counter[str], from_version: int = 9) -> None:
-        self._counts, self._from_version = counts, from_version
+    def __init__(self, counts: Counter[str], from_version: int = 0) -> None:
+        self._counts, self._from_version = counts, from_version or Gate.RECORDED_OBSTACLES.since
         self._last_ms = 0
         self._changed_ms: dict[str, int] = {}
         """When each market's calendar, netting terms or rules for fails last changed."""
@@ -90,10 +91,10 @@ class CutOffs:
                     self._passed.append(CutOff(calendar, day, block.before, then))
         self._follow(block, place, calendars)
         for cut_off in list(self._passed):
-            has_waited = not _has_run_until(cut_off.books, cut_off.place.time_ms)
+            has_waited = not _has_run_until(cut_off.books, cut_off.place.time_ms + 1)
             if has_waited and block.time_ms > cut_off.place.time_ms + _LAST_BLOCK_MS:
                 self._passed.remove(cut_off)
-            elif not has_waited or _has_run_until(block.after, cut_off.place.time_ms):
+            elif not has_waited or _has_run_until(block.after, cut_off.place.time_ms + 1):
                 self._passed.remove(cut_off)
                 yield from self._check_day(cut_off, block.after if has_waited else cut_off.books)
         yield from self._check_payers(block)

@@ -44,7 +44,7 @@ from p2pledger.market.features.settlement.fails.parts import Allocator
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.fails.pricing import reference_price, with_amount
 from p2pledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
-from p2pledger.market.features.settlement.obstacles import Obstacle, owners_of, removal_of
+from p2pledger.market.features.settlement.obstacles import Obstacle, ObstacleKind, owners_of, removal_of
 from p2pledger.market.features.settlement.queue.listing import deliveries_of, wait_for_rule
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
 from p2pledger.market.features.settlement.rows import (
@@ -96,10 +96,13 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         return
     at_fault = owners_of(books, identifier, obstacle)
     penalties = list(_pending_penalties(books, place, rules, row, legs, at_fault, day))
-    if place.has(Gate.RECORDED_OBSTACLES):
+    if place.has(Gate.RECORDED_OBSTACLES) and (obstacle.cause is ObstacleKind.HOLD or not penalties):
+        party_of = opposing_parties(books, place, legs)
         for account, sides in _sides_of_outsiders(books, place, identifier, legs, at_fault):
             for penalty in _pending_penalties(books, place, rules, row, legs, sides, day):
-                penalties.append(replace(penalty, debtor=account, is_delivery=False))
+                is_payee = party_of(penalty.creditor) == party_of(account)
+                creditor = penalty.debtor if is_payee else penalty.creditor
+                penalties.append(replace(penalty, debtor=account, creditor=creditor, is_delivery=False))
     for penalty in penalties:
         books.put(Penalty, penalty.key_under(identifier), penalty)
         _assess_after_cut_off(books, place, identifier, calendar.cut_off_ms(day) + 1)
@@ -112,17 +115,18 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
 def _sides_of_outsiders(
     books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], at_fault: Sequence[bytes]
 ) -> Iterator[tuple[bytes, list[bytes]]]:
-    """Yield each account at fault that is no side of the trade, with the accounts in whose place it pays.
+    """Yield each account at fault that neither gives anything nor receives securities, and in whose place it pays.
 
-    A block account pays as the side that it has allocated. Any other, such as a venue, pays as the deliverers.
+    A block account pays as the side that it has allocated. Any other, such as a venue or a payee, pays as the
+    deliverers.
     """
     party_of, principal = opposing_parties(books, place, legs), principal_legs(legs)
-    sides = {party_of(account) for leg in principal for account in (leg.giver, leg.taker)}
+    deliveries = [leg for leg in principal if require_asset(books, leg.asset).kind is not AssetKind.MONEY]
+    sides = {*(party_of(leg.giver) for leg in principal), *(party_of(leg.taker) for leg in deliveries)}
     for account in {party_of(each): each for each in at_fault if party_of(each) not in sides}.values():
         if allocator := books.row(Allocator, Allocator.key(identifier, holder_of(books, account))):
             yield account, [allocator.heir]
         else:
-            deliveries = [leg for leg in principal if require_asset(books, leg.asset).kind is not AssetKind.MONEY]
             yield account, [leg.giver for leg in deliveries or principal]
 
 
