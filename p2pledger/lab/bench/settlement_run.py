@@ -384,7 +384,7 @@ async def run_plan(
         network = beside.path / "network.toml"
         network.write_text(plan.network, encoding="utf-8")
         cluster = Cluster(
-            plan.validators,
+            validator_names(plan.validators),  # Manifests use these names, also with an application.
             seed=plan.seed,
             directory=beside.path / "cluster",
             brokers=len(BROKERS),
