@@ -1366,6 +1366,21 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("number", 0, 3),
             ("text", 0, 16),
         )),
+        (9, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 7),
+            ("bytes", 16, 16),
+            ("number", 0, 4294967295),
+            ("list", 1, 8, False, ("record", ("bytes", 16, 16), ("number", 0, 18446744073709551615), ("number", 1, 1000000000000), ("number", 0, 18446744073709551615), ("number", 1, 3))),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 3),
+            ("text", 0, 16),
+            ("number", 0, 4294967295),
+        )),
     ),
     168: (  # elect
         (5, 0, (

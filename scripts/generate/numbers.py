@@ -8,6 +8,7 @@ from p2pledger.engine.ledger import gas
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.engine.ledger.trade_records import LastTradeNumber
 from p2pledger.market.conditions import debts
+from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
@@ -127,6 +128,7 @@ def header() -> str:
         "ACTIONS_ACTION": ActionRow.kind,
         "ACTIONS_OPEN": OpenAction.kind,
         "ACTIONS_CLOSED": ClosedActions.kind,
+        "ACTIONS_BONUS": PendingBonus.kind,
         "ACTION_DIVIDEND": int(ActionKind.DIVIDEND),
         "ACTION_RIGHTS": int(ActionKind.RIGHTS),
         "ACTION_ANNOUNCED": int(ActionStatus.ANNOUNCED),

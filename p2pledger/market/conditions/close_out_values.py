@@ -2,7 +2,8 @@
 
 A price drops on the ex-date, and whoever is entitled to the income gets that instead. So a unit is worth its price,
 plus the income that belongs to the position and has left the price, less the income that is still in the price and
-belongs to somebody else. A dividend with the matching fall in price then changes no value.
+belongs to somebody else. A dividend with the matching fall in price then changes no value. A trade from the
+ex-date of a bonus issue on is in new units, which are worth less than those in the register until these are converted.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from fractions import Fraction
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions.bonus_issues import pending_ratio
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
@@ -74,7 +76,7 @@ class CloseOutValues:
                 for split in splits:
                     income /= split.kept
                 value += sign * income
-        return max(value, Fraction(0))
+        return max(value, Fraction(0)) / pending_ratio(self.books, asset, entitlement.trade_day)
 
     def unit_income(self, asset: bytes, entitlement: Entitlement) -> Fraction:
         """Return the income of one smallest unit that a reorganisation has since replaced."""

@@ -31,6 +31,7 @@ from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
+from p2pledger.market.conditions.bonus_issues import pending_bonus
 from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
 from p2pledger.market.conditions.needed import Need
 from p2pledger.market.conditions.retired import missing
@@ -293,6 +294,15 @@ def open_actions_of(books: Books, asset: bytes) -> list[bytes]:
     return [key[17:49] for key, _ in books.rows(OpenAction, OpenAction.prefix(asset))]
 
 
+def ex_dated_actions(books: Books, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
+    """Yield (identifier, row) for an asset's open dividends and rights issues, and its pending bonus issue."""
+    for identifier in open_actions_of(books, asset):
+        if (row := require_action(books, identifier)).terms.kind.has_ex_date:
+            yield identifier, row
+    if (bonus := pending_bonus(books, asset)) is not None:
+        yield bonus.terms.id, require_action(books, bonus.terms.id)
+
+
 def vote_records_of(books: Books, asset: bytes) -> list[bytes]:
     return [key[17:49] for key, _ in books.rows(VoteRecord, VoteRecord.prefix(asset))]
 
@@ -438,6 +448,8 @@ def set_claim_days(books: Books, asset: bytes) -> None:
             days = replace(days, made_before=max(days.made_before, terms.first_ex_day))
         else:
             days = replace(days, made_from=min(days.made_from, terms.first_ex_day))
+    if (bonus := pending_bonus(books, asset)) is not None:
+        days = replace(days, made_from=min(days.made_from, bonus.terms.ex_day))
     has_claims = bool(identifiers) or days != ClaimDays()
     books.put(ClaimDays, ClaimDays.key(asset), days if has_claims else None)
     set_asset_flag(books, asset, AssetFlag.CLAIMS, has_claims)
@@ -446,9 +458,8 @@ def set_claim_days(books: Books, asset: bytes) -> None:
 def watch_ex_dates(books: Books, place: BlockContext, security: bytes) -> None:
     """Have resting bids cancelled at each coming ex-date of a security (``exchange/old_bids.py``)."""
     if place.has(Gate.PRICES_KEEP_THEIR_DATE) and not books.is_empty(Table.ORDER_BOOKS):
-        for identifier in open_actions_of(books, security):
-            action = require_action(books, identifier)
-            if action.terms.kind.has_ex_date and action.ex_ms > place.time_ms:
+        for _, action in ex_dated_actions(books, security):
+            if action.ex_ms > place.time_ms:
                 schedule(books, action.ex_ms, DueKind.CANCEL_OLD_BIDS, security + action.ex_ms.to_bytes(16, "big"))
 
 

@@ -6,6 +6,7 @@ to the record date of a reorganisation, new ones afterwards. A price is never ap
     an old price, for new units    is divided by the ratio of a split or stock dividend, and holds after a partial call;
                                    after any other reorganisation it is void
     a new price, for old units     is void until the conversion has ended. Then an old unit is worth all its outturns
+    an ex price, for old units     is multiplied by the ratio of the bonus issue (``bonus_issues.py``)
 
 A *fixing* turns values into an amount for good. It reads them as they stood when it was due, so neither a delay of its
 task nor a later correction changes it (``Published.fix``). ``quotes.py`` deals with currencies.
@@ -24,6 +25,7 @@ from typing import Annotated, ClassVar, Final, TypeVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.bonus_issues import pending_ratio
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.needed import first_kept_day
 from p2pledger.market.conditions.reorganisations import Change, Involved, lineage, timed_changes
@@ -261,8 +263,11 @@ class Published(Observed):
         for asset, power in zip(assets, (-1, 1), strict=False):
             if _is_premature(books, asset, row.day):
                 raise not_observed(code, day, term)
+            value /= pending_ratio(books, asset, row.day) ** power
             for record_ms, change in timed_changes(books, asset, row.day * DAY_MS):
                 record_day = change.terms.record_day
+                if row.day <= record_day and change.terms.is_ex_on(row.day):
+                    value /= change.kept**power
                 if (
                     record_day < row.day
                     or record_ms >= self.until_ms

@@ -31,6 +31,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
 from p2pledger.market.conditions.concerns import account_flags
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -38,6 +39,7 @@ from p2pledger.market.conditions.corporate_actions import (
     ClaimDays,
     ClosedActions,
     MarketClaim,
+    ex_dated_actions,
     open_actions_of,
     require_action,
 )
@@ -153,7 +155,10 @@ def _require_permitted(books: Books, place: BlockContext, trade: Trade) -> None:
 
 
 def ex_actions(books: Books, place: BlockContext, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
-    """Yield (identifier, row) for each dividend of an asset whose ex-date has begun, and record date has not ended."""
+    """Yield (identifier, row) for each dividend of an asset whose ex-date has begun, and record date has not ended.
+
+    A bonus issue counts until its conversion, because a late task may still deliver old units after the record date.
+    """
     if not place.has(Gate.EX_DATE_ON_EVERY_ROUTE) or not asset_flags(books, asset) & AssetFlag.CLAIMS.value:
         return
     days = books.row(ClaimDays, ClaimDays.key(asset))
@@ -163,13 +168,14 @@ def ex_actions(books: Books, place: BlockContext, asset: bytes) -> Iterator[tupl
         row = require_action(books, identifier)
         if row.status is ActionStatus.ANNOUNCED and row.ex_ms <= place.time_ms < row.record_ms:
             yield identifier, row
+    if (bonus := bonus_gone_ex(books, asset, place.time_ms)) is not None:
+        yield bonus.terms.id, require_action(books, bonus.terms.id)
 
 
 def _gone_ex(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> Iterator[tuple[bytes, ActionRow]]:
     """Yield (identifier, row) for each open dividend of an asset whose ex-date has begun since a price was set."""
-    for identifier in open_actions_of(books, asset):
-        row = require_action(books, identifier)
-        if row.terms.kind.has_ex_date and priced_ms < row.ex_ms <= place.time_ms:
+    for identifier, row in ex_dated_actions(books, asset):
+        if priced_ms < row.ex_ms <= place.time_ms:
             yield identifier, row
 
 

@@ -1654,7 +1654,28 @@ static const struct field FIELDS_167_0[] = {
     {FIELD_NUMBER, 0, 0, 3},
     {FIELD_TEXT, 0, 0, 16},
 };
-static const struct schema SCHEMAS_167[] = {{FIELDS_167_0, 5, 12, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_167_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 7},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_LIST, 6, 1, 8},
+        {FIELD_RECORD, 0, 0, 5},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 1, 1000000000000u},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 1, 3},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+};
+static const struct schema SCHEMAS_167[] = {{FIELDS_167_0, 5, 12, 0}, {FIELDS_167_1, 9, 13, 1}, {NULL, 0, 0, 0}};
 
 /* elect */
 static const struct field FIELDS_168_0[] = {

@@ -34,7 +34,20 @@ static int read_kind(const struct p2l_state *state, const uint8_t *asset, uint64
            p2l_read_uint(&reader, kind);
 }
 
-/* Whether a trade date is after the record dates of all reorganisations of a security. */
+/* Reads the rest of a reorganisation's `count` terms after its record date. Whether a trade date is from its ex-date on. */
+static int is_ex_bonus(struct p2l_reader *reader, uint64_t count, uint64_t trade_day)
+{
+    enum { AT_RECORD_DAY = 4, AT_EX_DAY = 12 };
+    uint64_t ex_day;
+    if (count <= AT_EX_DAY)
+        return 0;
+    for (int field = AT_RECORD_DAY + 1; field < AT_EX_DAY; field++)
+        if (!p2l_skip_value(reader, 3))
+            return 0;
+    return p2l_read_uint(reader, &ex_day) && ex_day != 0 && ex_day <= trade_day;
+}
+
+/* Whether a trade date is after the record dates of all reorganisations of a security, or from their ex-dates on. */
 static int has_present_units(const struct p2l_state *state, const uint8_t *asset, uint64_t trade_day)
 {
     uint8_t prefix[1 + 16] = {ACTIONS_REORGANISED};
@@ -50,7 +63,7 @@ static int has_present_units(const struct p2l_state *state, const uint8_t *asset
         for (int field = 0; field < 4; field++) /* by, salt, kind and asset */
             if (!p2l_skip_value(&reader, 1))
                 return 0;
-        if (!p2l_read_uint(&reader, &record_day) || trade_day <= record_day)
+        if (!p2l_read_uint(&reader, &record_day) || (trade_day <= record_day && !is_ex_bonus(&reader, count, trade_day)))
             return 0;
     }
     return 1;

@@ -60,6 +60,22 @@ static int read_open_actions(const struct p2l_state *state, const uint8_t *asset
     return count;
 }
 
+/* The start of the ex-date of the asset's pending bonus issue, if that has begun; else 0. UINT64_MAX for a bad row. */
+static uint64_t find_bonus_ex_ms(const struct p2l_state *state, const uint8_t *asset, uint64_t time_ms)
+{
+    uint8_t key[ACTION_KEY] = {ACTIONS_BONUS};
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t ex_ms;
+    memcpy(key + 1, asset, 16);
+    if (!p2l_state_get(state, CORPORATE_ACTIONS, key, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &ex_ms))
+        return UINT64_MAX;
+    return ex_ms <= time_ms ? ex_ms : 0;
+}
+
 static int find_ex_dividend(const struct p2l_state *state, const uint8_t *asset, uint64_t time_ms)
 {
     uint8_t key[ACTION_KEY] = {CLAIM_DAYS};
@@ -78,7 +94,7 @@ static int find_ex_dividend(const struct p2l_state *state, const uint8_t *asset,
     for (int i = 0; i < count; i++)
         if (actions[i].status == ACTION_ANNOUNCED && actions[i].ex_ms <= time_ms && time_ms < actions[i].record_ms)
             return 1;
-    return count < 0;
+    return count < 0 || find_bonus_ex_ms(state, asset, time_ms) != 0;
 }
 
 int p2l_is_ex_dividend(const struct p2l_dealings *dealings, const uint8_t *name)
@@ -97,7 +113,7 @@ static uint64_t find_last_ex_ms(const struct p2l_state *state, const uint8_t *as
     uint8_t key[ACTION_KEY] = {ACTIONS_CLOSED};
     struct action actions[ACTIONS_MAX];
     struct p2l_span row;
-    uint64_t fields, last_ms = 1;
+    uint64_t fields, bonus_ms, last_ms = 1;
     int count;
     memcpy(key + 1, asset, 16);
     if (p2l_state_width(state, CORPORATE_ACTIONS) != sizeof key || (count = read_open_actions(state, asset, 16, actions)) < 0)
@@ -111,7 +127,8 @@ static uint64_t find_last_ex_ms(const struct p2l_state *state, const uint8_t *as
     for (const struct action *each = actions; each < actions + count; each++)
         if ((each->kind == ACTION_DIVIDEND || each->kind == ACTION_RIGHTS) && last_ms < each->ex_ms && each->ex_ms <= time_ms)
             last_ms = each->ex_ms;
-    return last_ms;
+    bonus_ms = find_bonus_ex_ms(state, asset, time_ms);
+    return bonus_ms > last_ms ? bonus_ms : last_ms;
 }
 
 int p2l_is_old_price(const struct p2l_dealings *dealings, const uint8_t *name, uint64_t priced_ms)

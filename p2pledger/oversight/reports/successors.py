@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.bonus_issues import bonuses_since
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.market.features.settlement.charges import principal_legs
@@ -47,6 +48,8 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
             present = Counter({leg.asset: leg.amount})
             if part.transformed_ms != whole.transformed_ms:
                 since_ms = max(part.transformed_ms, part.entry.time_ms)
+                for record_ms, bonus in bonuses_since(books, leg.asset, since_ms):
+                    since_ms = record_ms if bonus.is_ex_on(whole.trade_day) else since_ms
                 present = outturn_since(books, leg.asset, leg.amount, since_ms, whole.transformed_ms)
             for asset, amount in present.items():
                 amounts[leg.giver, leg.taker, asset, leg.is_charge] += amount

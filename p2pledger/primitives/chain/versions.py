@@ -206,6 +206,7 @@ class Gate(Enum):
         "A close-out counts accrued income, penalties and interest, and collateral without a price as nothing.",
     )
     FAILING_MEMBER_IS_SURETY = 9, "A failing member answers for its counterparty's side above that member's cap."
+    BONUS_EX_DATE = 9, "A bonus issue can have an ex-date, from which buyers do not get the bonus units."
 
     BUNDLES = 9, "Up to 256 independent transactions can share one signature."
 

@@ -13,7 +13,7 @@ from p2pledger.primitives.market.actions import AnnounceAction
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Day, Price, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, since, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, SERVICING_ARTICLE, Command
 
 MAX_OPTIONS: Final = 3
@@ -101,11 +101,25 @@ class AnnounceReorganisation(Operation):
     """
     calendar: Annotated[str, within(0, 16)] = ""
     """The calendar that fixes the end of the record date. Omit it for UTC."""
+    ex_day: Annotated[Day, since(9)] = 0
+    """The ex-date of a stock dividend: buyers from this day on do not get it.
+
+    Omit it for the day after the record date.
+    """
 
     @property
     def id(self) -> bytes:
         """The identifier of the corporate action, which ``fund_action`` and ``withdraw_action`` take too."""
         return object_id(AnnounceAction.code, self.by, self.salt)
+
+    @property
+    def has_ex_period(self) -> bool:
+        """Whether units trade without the bonus before the record date has ended."""
+        return 0 < self.ex_day <= self.record_day
+
+    def is_ex_on(self, day: int) -> bool:
+        """Return whether it has an ex period, and the trades and prices of this day are without the bonus."""
+        return self.has_ex_period and self.ex_day <= day
 
     @property
     def options(self) -> int:

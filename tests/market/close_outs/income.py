@@ -26,7 +26,7 @@ from tests.market.features.corporate_actions.servicing import ISSUER, announced,
 from tests.market.features.netting import house
 from tests.market.features.repo import repos
 from tests.market.features.settlement.fails import run
-from tests.market.market_world import CASH, SHARE, account, founded
+from tests.market.market_world import CASH, DAY_MS, SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar, leg
 
 PARTIES = ("alice", "bob", "dealer")
@@ -144,11 +144,11 @@ def _publish(world, day, cents):
 def _announce(world, story):
     if story.is_bonus:
         bonus = reorganising.terms_of(reorganising.Kind.STOCK_DIVIDEND, reorganising.outturn(SHARE, 1, 10))
-        if world.rules_version >= 9 and hasattr(bonus, "ex_day"):
+        if world.rules_version >= 9:
             bonus = replace(bonus, ex_day=TODAY + story.ex_day)
         else:
             story = story._replace(record_day=story.ex_day - 1)
-        reorganising.announce(world, bonus, days=story.record_day)
+        reorganising.announce(world, bonus, days=TODAY + story.record_day - world.now_ms // DAY_MS)
         return
     days = {"ex_day": TODAY + story.ex_day, "record_day": TODAY + story.record_day, "payment_day": TODAY + 7}
     action = announced(world, kind=ActionKind.DIVIDEND, asset=SHARE, per=1, amount=story.dividend, **days)

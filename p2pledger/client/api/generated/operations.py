@@ -223,6 +223,7 @@ class Operations(Generic[_T]):
         price: _Number | None = None,
         default: _Number | None = None,
         calendar: _Number | None = None,
+        ex_day: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Announces a split, stock dividend, spin-off, merger, partial call, tender, conversion or exercise of

@@ -7,13 +7,14 @@ from collections.abc import Sequence
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import claims
+from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
 from p2pledger.market.conditions.limits import count_usage
 from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.conditions.trades import Funding, Trade, TradeLeg, check_trade, ex_actions
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Event
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.features.contracts.terms import calendar_of, unit_of
+from p2pledger.market.features.contracts.terms import calendar_of, named_assets, unit_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
@@ -26,6 +27,9 @@ def admit_contract(
     """Check a contract as a trade in each asset that it pays in, and count a forward's deliveries against limits."""
     if not place.has(Gate.TRADES_CHECKED_ALIKE):
         return
+    if any(bonus_gone_ex(books, asset, place.time_ms) for asset in named_assets(terms)):
+        # Nothing says whether its quantities and prices are of old or of new units.
+        raise Refused(Reason.BAD_CONTRACT, "ex a bonus issue: agree it after the record date")
     by, other = operation.by, operation.other
     legs = [TradeLeg(by, other, asset_id(currency), 0) for currency in sorted({each.currency for each in events})]
     for event in events:

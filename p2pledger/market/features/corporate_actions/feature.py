@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.corporate_actions import (
     ActionOf,
     ActionRow,
@@ -88,6 +89,7 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
             Closure,
             Converting,
             Involved,
+            PendingBonus,
             Reorganised,
             EarlierChange,
             Followed,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
+from p2pledger.market.conditions.bonus_issues import claimed_bonus
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -91,8 +92,11 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
     reorganised = [row for row in unpaid if forecasts[row.terms.id].earlier]
     for key, claim in read.indexed(MARKET_CLAIMS, accounts):
         row = require_action(books, key[37:69])
-        if row.status is not ActionStatus.WITHDRAWN:
-            sign = direction(accounts, claim.creditor, claim.debtor)
+        sign = direction(accounts, claim.creditor, claim.debtor)
+        if row.terms.kind is ActionKind.REORGANISATION:
+            for asset, amount in claimed_bonus(books, row.terms.asset, row.terms.id, claim.units).items():
+                yield CashFlow(asset, calendar.day_of(row.record_ms), sign * amount, "market_claim")
+        elif row.status is not ActionStatus.WITHDRAWN:
             forecast = forecasts.get(row.terms.id)
             terms, units = (
                 (forecast.action.terms, forecast.claimed(claim.units)) if forecast else (row.terms, claim.units)
@@ -101,7 +105,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
     for trade, leg in trades:
         for row in (*actions[leg.asset], *(each for each in reorganised if each.terms.asset != leg.asset)):
             forecast = forecasts.get(row.terms.id)
-            units = forecast.traded(leg.asset, leg.amount) if forecast else leg.amount
+            units = forecast.traded(leg.asset, leg.amount, trade.trade_day) if forecast else leg.amount
             terms = forecast.action.terms if forecast else row.terms
             if units and _goes_to_receiver(row, trade.trade_day, trade.settle_day):
                 amount = direction(accounts, leg.taker, leg.giver) * payable(terms, units)

@@ -69,13 +69,14 @@ class UnitsForecast:
                 gained[terms.asset] += sum(row.elected) * (terms.kind is ReorganisationKind.TENDER)
         return min(max(read.books.holding(self._asset, account).total + gained[self._asset], 0), U64_MAX)
 
-    def traded(self, asset: bytes, units: int) -> int:
+    def traded(self, asset: bytes, units: int, trade_day: int = 0) -> int:
         """Return the units of the action's asset that ``units`` of ``asset`` become through the earlier
         reorganisations.
         """
         amounts = Counter({asset: units})
         for _, change in self.earlier:
-            _convert(amounts, change)
+            if change and not change.terms.is_ex_on(trade_day):
+                _convert(amounts, change)
         return amounts[self._asset]
 
     def claimed(self, units: int) -> int:

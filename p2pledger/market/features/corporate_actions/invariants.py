@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Asset, AssetFlag
-from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, require_action
+from p2pledger.market.conditions.bonus_issues import PendingBonus
+from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, MarketClaim, require_action
 from p2pledger.market.conditions.reorganisations import Closure, Followed, FollowedIn, conversions
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
@@ -19,6 +20,8 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
 from p2pledger.market.holdings.buckets import amount_in
 from p2pledger.market.holdings.due import DueKind, Postponed, PostponedFor, is_scheduled
 from p2pledger.market.holdings.stop import current_stop
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.names import asset_text
 
 
 def check_actions(state: Readable) -> Iterator[str]:
@@ -49,6 +52,13 @@ def check_reorganisations(state: Readable) -> Iterator[str]:
             yield f"reorganisation {identifier.hex()} has other elections than it counts"
         if require_action(books, identifier).status in (ActionStatus.RECORDED, ActionStatus.PAYING):
             closed.add(row.terms.asset)
+    for key, bonus in books.rows(PendingBonus):
+        if require_action(books, bonus.terms.id).status >= ActionStatus.PAID:
+            yield f"{asset_text(key[1:17])} is ex a bonus issue that has ended"
+    for key, _ in books.rows(MarketClaim):
+        action = books.row(ActionRow, ActionRow.key(key[37:69]))
+        if action and action.terms.kind is ActionKind.REORGANISATION and action.status is ActionStatus.PAID:
+            yield f"a market claim on bonus issue {key[37:69].hex()} has not become an obligation"
     closures = {key[1:17]: row for key, row in books.rows(Closure)}
     for asset, closure in closures.items():
         if closure.is_held and require_action(books, closure.action, or_for_vote=True).status is ActionStatus.ANNOUNCED:

@@ -36,6 +36,7 @@ from p2pledger.market.conditions.reorganisations import (
 )
 from p2pledger.market.feature import Busy, Catalogue
 from p2pledger.market.features.corporate_actions.bonds import set_timer
+from p2pledger.market.features.corporate_actions.bonus_dates import end_ex_date
 from p2pledger.market.features.corporate_actions.event_order import (
     is_being_paid,
     put_closure,
@@ -225,6 +226,7 @@ def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> P
     has_effect = action.status is not ActionStatus.WITHDRAWN and not row.lapsed
     status = ActionStatus.PAID if has_effect else ActionStatus.WITHDRAWN
     put_action(books, terms.id, replace(action, status=status, ended_ms=place.time_ms))
+    end_ex_date(books, terms)
     for asset in securities_of(books, terms):
         books.put(Involved, Involved.key(asset, terms.id), None)
     for asset in paid_assets(terms):

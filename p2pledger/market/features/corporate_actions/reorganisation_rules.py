@@ -24,6 +24,7 @@ from p2pledger.market.conditions.pools import require_unpooled
 from p2pledger.market.conditions.reorganisations import Involved
 from p2pledger.market.conditions.restrictions import consolidation_signers, require_reorganisable
 from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.features.corporate_actions.bonus_dates import admit_ex_date, end_ex_date, require_before_bonus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
     Step,
@@ -81,7 +82,9 @@ class AnnounceReorganisationRule:
     needs       a security that has not matured; an unused salt; consistent terms; a record date that has not ended. A
                 mandatory reorganisation of a security must come after the end of every other unfinished action
                 that reorganises it or pays in it; there are at most 16 of these. From rules version 6 on, the deadline
-                of an exercise must not come before the next settlement of trades that an outage has delayed
+                of an exercise must not come before the next settlement of trades that an outage has delayed. From
+                rules version 9 on, a stock dividend of an unrestricted security may have an ex-date in the future, with
+                no other such action between it and the record date
     changes     the corporate action; its record date is scheduled
     refuses     (unknown_asset), (unknown_register), not_permitted, identifier_used, unknown_calendar, wrong_money,
                 bad_action (naming the invalid term), ineligible, below_floor, transfer_restricted, asset_is_pooled
@@ -116,7 +119,8 @@ def announce_reorganisation(
     if terms.money and require_asset(books, terms.money).kind is not AssetKind.MONEY:
         raise Refused(Reason.WRONG_MONEY)
     _require_consistent(books, terms)
-    record_ms = require_calendar(books, terms.calendar).time_ms(terms.record_day + 1, 0)
+    calendar = require_calendar(books, terms.calendar)
+    record_ms = calendar.time_ms(terms.record_day + 1, 0)
     _require(record_ms > place.time_ms, "the record date has ended")
     if terms.kind is ReorganisationKind.EXERCISE and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         _require(not resumes_after(books, record_ms), "trades that an outage delayed settle after this deadline")
@@ -126,7 +130,12 @@ def announce_reorganisation(
         involve(books, each, identifier, record_ms, is_last=each == asset and terms.is_mandatory, supersedes=supersedes)
     days = terms.record_day, terms.record_day
     summary = AnnounceAction(terms.by, terms.salt, ActionKind.REORGANISATION, asset, 1, asset, 0, *days, terms.calendar)
-    put_action(books, identifier, ActionRow(summary, record_ms, record_ms, record_ms))
+    action = ActionRow(summary, record_ms, record_ms, record_ms)
+    if terms.has_ex_period:
+        action = replace(action, terms=replace(summary, ex_day=terms.ex_day), ex_ms=calendar.time_ms(terms.ex_day, 0))
+    put_action(books, identifier, action)
+    if terms.ex_day:
+        admit_ex_date(books, place, terms, action)
     put_reorganisation(books, Reorganisation(terms, (0,) * terms.options, announced_ms=place.time_ms))
     books.put(ActionOf, ActionOf.key(asset, identifier), ActionOf())
     books.put(RecordDay, RecordDay.key(record_ms.to_bytes(8, "big"), identifier), RecordDay())
@@ -197,6 +206,7 @@ def involve(
         _require(not is_last or action.pay_ms < record_ms, f"action {each.hex()[:8]} must end first")
         changes_it = other is not None and other.terms.asset == asset and other.terms.is_mandatory
         _require(not changes_it or record_ms < action.record_ms, f"action {each.hex()[:8]} changes the units first")
+    require_before_bonus(books, asset, record_ms)
     books.put(Involved, Involved.key(asset, identifier), Involved())
 
 
@@ -213,6 +223,8 @@ def pay_in(
 def withdraw_reorganisation(books: Books, place: BlockContext, identifier: bytes, action: ActionRow) -> None:
     """Withdraw an announced reorganisation. Its task returns the elections and the funding."""
     put_action(books, identifier, replace(action, status=ActionStatus.WITHDRAWN))
-    put_reorganisation(books, replace(require_reorganisation(books, identifier), step=Step.RETURN_ELECTIONS))
+    row = require_reorganisation(books, identifier)
+    put_reorganisation(books, replace(row, step=Step.RETURN_ELECTIONS))
+    end_ex_date(books, row.terms)
     unschedule(books, action.record_ms, DueKind.REORGANISE, identifier)
     schedule(books, place.time_ms, DueKind.REORGANISE, identifier)

@@ -37,7 +37,7 @@ from p2pledger.primitives.responses.reorganisations import (
 )
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text, decimal_text
-from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.prices import price_text
 
 _MAX_POSITIONS: Final = 1_000
@@ -94,6 +94,7 @@ def terms_text(read: Reading, terms: AnnounceReorganisation) -> str:
     """Describe what holders get, such as ``2 US0378331005@CSDC for 1``."""
     options = [_option_text(terms, option + 1) for option in range(terms.options)]
     text = options[0] if len(options) == 1 else "; ".join(f"option {n}: {each}" for n, each in enumerate(options, 1))
+    text += f", ex-date {day_text(terms.ex_day)}" if terms.ex_day else ""
     limit = "for at most" if terms.kind is ReorganisationKind.TENDER else "on"
     for words, units in ((limit, terms.units), ("if tenders reach", terms.min_units)):
         text += f", {words} {_units(read, terms.asset, units)} units" if units else ""

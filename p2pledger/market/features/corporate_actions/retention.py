@@ -40,7 +40,10 @@ def _finished_ms(books: Books, key: bytes, row: ActionRow) -> int | None:
     if is_redeemed or row.is_for_vote or books.row(OpenAction, OpenAction.key(terms.asset, key[1:33])) is not None:
         return None
     if terms.kind is ActionKind.REORGANISATION:
-        return row.ended_ms if require_reorganisation(books, key[1:33]).step is Step.ENDED else None
+        if require_reorganisation(books, key[1:33]).step is not Step.ENDED:
+            return None
+        if not terms.ex_day:  # Otherwise market claims may still name it.
+            return row.ended_ms
     if terms.record_day >= first_needed_day(books, terms.asset):
         return None
     # The task that ends the issuer's grace period may outlast the payment.

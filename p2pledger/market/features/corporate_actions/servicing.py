@@ -59,6 +59,7 @@ from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.conditions.shared_payments import require_not_recorded
 from p2pledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.market.features.corporate_actions.bonus_dates import require_in_order_with_bonus
 from p2pledger.market.features.corporate_actions.entitlements import (
     MOVING_COST,
     READING_COST,
@@ -249,6 +250,7 @@ class AnnounceActionRule:
         require_not_retired(books, identifier)
         _require_sound(row, calendar, place)
         _require_ex_day(row, before, place)
+        require_in_order_with_bonus(books, row)
         require_not_recorded(books, place, operation, before)
         if operation.kind is ActionKind.REDEMPTION:
             _require_redemption(books, operation)

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from itertools import islice
 
+from p2pledger.market.conditions.bonus_issues import claimed_bonus
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
@@ -177,7 +178,13 @@ def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]
     lines = []
     for key, claim in read.indexed(MARKET_CLAIMS, set(accounts)):
         identifier, row = key[37:69], require_action(read.books, key[37:69])
-        if not row.ended_ms:
+        if row.terms.kind is ActionKind.REORGANISATION:
+            bonus = claimed_bonus(read.books, row.terms.asset, identifier, claim.units)[row.terms.asset]
+            if bonus and claim.creditor in accounts:
+                what = f"{read.called(claim.debtor)} bought without the bonus units, and has to pass them on"
+                line = _income_line(read, identifier, row, claim.creditor, claim.units, what)
+                lines.append(replace(line, amount=min(bonus, U64_MAX)))
+        elif not row.ended_ms:
             units = UnitsForecast(read, row).claimed(claim.units)
             passed[identifier, claim.debtor] -= units
             passed[identifier, claim.creditor] += units

@@ -37,8 +37,11 @@ def _cancel_orders(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _scale_prices(books: Books, place: BlockContext, change: Change, key: bytes, row: BookRow) -> None:
-    """Scale a book's prices after a split, rounded half up to a tick and never to zero. The tick and the lot stay."""
-    if row.security != change.asset or not change.is_rescaling:
+    """Scale a book's prices after a split, rounded half up to a tick and never to zero. The tick and the lot stay.
+
+    From the ex-date of a bonus issue on, the book's prices are those of new units already.
+    """
+    if row.security != change.asset or not change.is_rescaling or change.terms.has_ex_period:
         return
 
     def scaled(price: int) -> int:

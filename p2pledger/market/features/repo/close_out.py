@@ -28,6 +28,7 @@ from p2pledger.engine.ledger.rule import (
     require_asset,
 )
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.bonus_issues import pending_ratio
 from p2pledger.market.conditions.close_out_values import CloseOutValues, Entitlement
 from p2pledger.market.conditions.margin_calls import overdue_total, withdraw_excess
 from p2pledger.market.conditions.valuation import DatedPrice
@@ -161,7 +162,7 @@ def _prices_obtained(books: Books, place: BlockContext, terms: AgreeRepoTerms, o
         require(each.asset != terms.money, "the money of the agreement has no price")
         require(_PRICE.fullmatch(each.price), "a price is a plain number such as 0.9925")
         above, below = (10 ** require_asset(books, asset).decimals for asset in (terms.money, each.asset))
-        price = Fraction(each.price) * above / below
+        price = Fraction(each.price) * above / below * pending_ratio(books, each.asset, prices.day)
         if not operation.agreed:
             published = prices.of(each.asset)
             what = f"{asset_text(each.asset)} is over {rate_text(terms.price_tolerance)} off its published price"

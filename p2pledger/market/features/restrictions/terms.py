@@ -14,6 +14,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, Holding, Table, register_of
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.bonus_issues import pending_bonus
 from p2pledger.market.conditions.corporate_actions import open_actions_of, require_action
 from p2pledger.market.conditions.instruments import circulating, is_mirror, outstanding
 from p2pledger.market.conditions.parties import holder_of, same_party
@@ -147,6 +148,7 @@ def _require_unattached(books: Books, asset: bytes) -> None:
     kinds = {require_action(books, each).terms.kind for each in open_actions_of(books, asset)}
     is_redeemed = ActionKind.REDEMPTION in kinds or require_asset(books, asset).flags & AssetFlag.MATURED
     _require(not is_redeemed and books.row(BondRow, BondRow.key(asset)) is None, "the security is being redeemed")
+    _require(pending_bonus(books, asset) is None, "a bonus issue with an ex-date is announced")
     is_full = next(islice(books.rows(RestrictedShare), MAX_RESTRICTED - 1, None), None)
     _require(not is_full, f"a network has at most {MAX_RESTRICTED:,} restricted shares")
 

@@ -7,6 +7,7 @@ side.
 A claim is noted when the trade settles, however late that is. Once the corporate action is paid, the claim becomes an
 obligation for the full income of the traded units, whatever the debtor held or received. If the issuer paid only a
 part, the debtor passes on that part and its claim on the issuer for the rest (``obligations/income.py``).
+A claim on a bonus issue becomes an obligation during the conversion (``reorganisation.py``).
 
 Before rules version 5 a claim is paid in full or not at all, and only from the debtor's income from the same action. It
 is retried every business day, and lapses 20 business days after the holders were paid.
@@ -23,6 +24,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import (
     ActionOf,
@@ -106,6 +108,11 @@ def note_claims(
             _pass_on_unpaid(books, place, leg, require_action(books, each.redemption))
         if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
             continue
+        bonus = bonus_gone_ex(books, leg.asset, place.time_ms) if index < len(legs) else None
+        if bonus and bonus.terms.is_ex_on(trade.trade_day) and is_bound(books, place, leg.taker, agreed()):
+            key = MarketClaim.key(instruction, index.to_bytes(4, "big"), bonus.terms.id)
+            books.put(MarketClaim, key, MarketClaim(leg.taker, leg.giver, leg.amount))
+            schedule(books, require_action(books, bonus.terms.id).pay_ms, DueKind.PAY_CLAIMS, instruction)
         identifiers = open_actions_of(books, leg.asset)
         past = books.row(ClosedActions, ClosedActions.key(leg.asset))
         if past is not None and (row.settle_day < past.due_before or trade.trade_day < past.made_before):

@@ -3,7 +3,8 @@
     CANCEL    a committed position ends; the units of its open trades stay in it
     RESTATE   limits and minimum quantities are scaled
     FOLLOW    matched instructions are transformed (``transformation.py``), and the others wait (``late_sides.py``) or
-              are cancelled; a market claim whose record date is still to come counts the new units
+              are cancelled; a market claim whose record date is still to come counts the new units. A trade
+              from the ex-date of a bonus issue on keeps its legs, and a claim on that issue becomes an obligation
 
 No instruction changes before the reorganisation is certain, so an unfunded one cannot undo a trade.
 """
@@ -19,6 +20,7 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.bonus_issues import claimed_bonus
 from p2pledger.market.conditions.corporate_actions import ActionStatus, MarketClaim, require_action
 from p2pledger.market.conditions.limits import LimitRow, limit_prefix
 from p2pledger.market.conditions.markets import market_of
@@ -72,6 +74,11 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
         return
     change.skip(books, InstructionRow, identifier)
     legs = legs_of(books, identifier)
+    if change.terms.is_ex_on(row.trade_day):
+        if row.is_locked:
+            _release_bonus(books, place, change, identifier, legs)
+        _try_again(books, place, identifier, row)
+        return
     if keeps_its_units(place, row) and row.trade_day <= change.terms.record_day:
         _scale_parts(books, identifier, row, legs, change)
         return
@@ -95,9 +102,25 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
         books, place, identifier, row, outturns, require_action(books, change.id).record_ms, change.title, {}
     )
     _scale_parts(books, identifier, row, legs, change)
+    _try_again(books, place, identifier, row)
+
+
+def _try_again(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     if row.settlement is Settlement.FAILING:
         retry_released(books, place, identifier, row)
     requeue(books, place, identifier)
+
+
+def _release_bonus(
+    books: Books, place: BlockContext, change: Change, identifier: bytes, legs: Sequence[LegRow]
+) -> None:
+    """Return to its deliverers the bonus that the reserved units of a locked ex trade have received."""
+    spot, reserved = Spot(Bucket.SETTLING, identifier), _Amounts()
+    for leg, from_proceeds in zip(legs, paid_from_proceeds(legs), strict=True):
+        reserved[leg.giver, leg.asset] += leg.amount - from_proceeds
+    for giver in dict.fromkeys(leg.giver for leg in legs if leg.asset == change.asset):
+        for asset, amount in change.in_spot(books, giver, spot).items():
+            _release(books, place, giver, asset, spot, max(0, amount - reserved[giver, asset]))
 
 
 def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sellers: set[bytes]) -> bool:
@@ -195,9 +218,17 @@ def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequ
 
 
 def _follow_claim(books: Books, place: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
-    """Restate a market claim in new units: an ex-dividend buyer passes on the income of the converted units."""
+    """Restate a market claim in new units: an ex-dividend buyer passes on the income of the converted units.
+
+    A claim on this bonus issue itself becomes an obligation, which reserves the units before the register reopens.
+    """
     action = require_action(books, key[37:69])
-    if action.terms.asset == change.asset and action.status is ActionStatus.ANNOUNCED:
+    if action.terms.id == change.id:
+        for asset, amount in claimed_bonus(books, change.asset, change.id, claim.units).items():
+            debt = claim.debtor, claim.creditor, asset, amount
+            owe(books, place, *debt, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)
+        books.put(MarketClaim, key, None)
+    elif action.terms.asset == change.asset and action.status is ActionStatus.ANNOUNCED:
         units = min(change.units(claim.units), U64_MAX)
         books.put(MarketClaim, key, replace(claim, units=units) if units else None)
 

@@ -14,6 +14,7 @@ from typing import Any, Final, cast
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.published import Published, PublishedValue
 from p2pledger.market.conditions.reorganisations import Involved, Reorganised, chained_history
 from p2pledger.market.contracts.decimals import number_text
@@ -23,6 +24,7 @@ from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.contracts.terms import fix_next, recorded_progress
 from p2pledger.oversight.reports.trail.rows import Change, FieldChange, account_text, written_text
 from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -72,10 +74,16 @@ class _DayByDay:
     Single reads can be proved, so a proof also shows that no value is newer.
     """
 
-    def __init__(self, state: Readable, max_age_days: int, *, has_basis: bool) -> None:
+    def __init__(self, state: Readable, max_age_days: int, rules_version: int, *, has_basis: bool) -> None:
         self._has_basis = has_basis  # Only a contract with a ``basis_ms`` depends on reorganisations.
-        self.get, self._state, self._max_age_days = state.get, state, max_age_days
+        self._state, self._max_age_days, self._rules_version = state, max_age_days, rules_version
         self.found: dict[bytes, bytes] = {}
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        is_bonus = table == PendingBonus.table and key[:1] == PendingBonus.prefix()
+        if is_bonus and not Gate.BONUS_EX_DATE.applies(self._rules_version):  # Earlier trails do not prove its absence.
+            return None
+        return self._state.get(table, key)
 
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1
@@ -108,7 +116,7 @@ def executions_of(identifier: bytes, header: Header, before: Readable, after: Bo
     found, end = [], State.decode(last.state).time
     with suppress(InvalidInput, Refused):
         while row.state != last.state and (state := State.decode(row.state)).time <= end:
-            inputs = _DayByDay(before, row.terms.greatest_age, has_basis=bool(row.basis_ms))
+            inputs = _DayByDay(before, row.terms.greatest_age, place.rules_version, has_basis=bool(row.basis_ms))
             contract, opening = row.contract(Books(inputs), place), _state_text(state)
             if contract.due_after(state) is None:
                 break

@@ -40,6 +40,7 @@ from p2pledger.primitives.schema.forms import Operation
 from tests.market.walk.books.admissions import FrozenStakes, StakeAmounts, undescribed_issues
 from tests.market.walk.books.ballots import Ballots
 from tests.market.walk.books.board import Board
+from tests.market.walk.books.bonus import Bonuses
 from tests.market.walk.books.cap_table import CapTables
 from tests.market.walk.books.channels import Channels
 from tests.market.walk.books.charges import Charges
@@ -95,6 +96,7 @@ class Auditor:
         """Whether the last block had holders for the core. The rule took them, because the books follow its journal."""
         self._debts, self._seizures = Debts(dict(Books(version).rows(Obligation))), Seizures()
         self._income, self._customers = Income(self.counts, self._seizures), Customers(self.counts, self._seizures)
+        self._bonuses = Bonuses(self.counts)
         self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
         self._cycles, self._repos = Cycles(self.counts), Repos(self.counts)
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
@@ -198,6 +200,7 @@ class Auditor:
         with self._containing():
             for book in (self._debts, self._income, self._contracts, self._customers, self._cycles, self._exchange):
                 self._findings += book.task(task)
+            self._findings += self._bonuses.task(task)
             if place.rules_version >= 6:
                 self._seizures.task(task)
             if place.rules_version >= 5:
@@ -268,6 +271,7 @@ class Auditor:
         )
         self._contracts.enter(block)
         self._seizures.block(block)
+        self._bonuses.block(block)
         for book in (self._debts, self._income, self._penalties, self._customers, self._exchange):
             self._findings += book.block(block)
         self._findings += self._ballots.block(block)

@@ -34,7 +34,7 @@ from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.market.walk.books import prices
-from tests.market.walk.books.outturns import Outturns
+from tests.market.walk.books.outturns import Outturns, is_ex
 from tests.market.walk.books.records import Task, name
 
 _ROWS = InstructionRow, LegRow, Obligation, RepoRow, DebtRow, EscrowRow, ContractRow, CrossTradeRow
@@ -129,6 +129,7 @@ class Claims:
             return
         was, now, surplus, slack = claims_in(task.before), claims_in(task.after), Counter(), Counter()
         changed = [key for key in {**was, **now} if was[key] != now[key]]
+        changed = [key for key in changed if not self._is_bonus_debt(task.after, key)]  # ``bonus.py`` checks these.
         # A repo notes the income of earlier record dates before it converts.
         changed = [key for key in changed if key[0] != "income under a repo" or key in self.waiting]
         if self.outturns.terms.kind is Kind.SPIN_OFF:  # A debt stays as it is, and gets a sibling for its outturn.
@@ -137,6 +138,8 @@ class Claims:
         for key in changed:
             old, due = was[key], Counter()
             if self.waiting.pop(key, None) is not None:
+                if self._is_ex(task.before, key):
+                    yield f"a trade of {name(old[0].debtor)} from the ex-date on does not keep its units"
                 if self._keeps_units(task.before, key, task.rules_version):
                     yield f"an unmatched trade of {name(old[0].debtor)} does not keep the units of its trade date"
                 if not now[key] and self._may_cancel(key[0], old):
@@ -167,6 +170,9 @@ class Claims:
             if now[key] and self._keeps_units(books, key, place.rules_version):
                 self.counts["reorganisations: waited, unmatched trade"] += 1
                 continue
+            if now[key] and self._is_ex(books, key):
+                self.counts["reorganisations: trades without the bonus"] += 1
+                continue
             gains = self._gains(old, slack := Counter(), place.rules_version)
             if now[key] == old and any(abs(gain) > slack[at] for at, gain in gains.items()):
                 yield f"a {key[0]} of {name(old[0].debtor)} stays in old units"
@@ -187,6 +193,10 @@ class Claims:
                     yield f"orders hold {held} {asset_text(each)} of {name(account)} instead of {amount}"
                 elif each == asset and not takes_over and {x.order for x in holds} == {order} and held > amount + slack:
                     yield f"an order holds {held} {asset_text(each)} of {name(account)} instead of {amount}"
+
+    def _is_ex(self, books: Books, business: Business) -> bool:
+        is_trade = business[0] in ("trade", "unmatched trade")
+        return is_trade and is_ex(self.outturns.terms, books.row(InstructionRow, business[1]).trade_day)
 
     def _keeps_units(self, books: Books, business: Business, rules_version: int) -> bool:
         """An instruction that waits for its counterparty, or a report in doubt, must still equal a firm's booking."""
@@ -220,6 +230,10 @@ class Claims:
             if each.asset == terms.asset and each.is_firm and not each.is_backed:
                 due[each[:3]] -= each.amount
                 due[*each[:2], terms.money] += int(each.amount * price)
+
+    def _is_bonus_debt(self, books: Books, business: Business) -> bool:
+        origin, terms = _origin(books, business), self.outturns.terms
+        return bool(terms.ex_day and origin) and origin[3] == terms.id
 
     def _is_owed_by_seller(self, books: Books, trade: bytes, claims: list[Claim]) -> bool:
         """Only a buyer that has locked the trade, lacks the money or holds it back bears the loss of a delivery."""

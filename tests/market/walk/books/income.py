@@ -264,7 +264,7 @@ class Income:
                         _trade(action, row, leg, block.time_ms, is_bound)
         for action in self.actions.values() if block.rules_version >= 7 else ():
             if action.holders is None and action.row.ex_ms <= block.time_ms < action.row.record_ms:
-                claims = list(_spot_purchases(block, action.row.terms.asset, action.row.ex_ms))
+                claims = list(spot_purchases(block, action.row.terms.asset, action.row.ex_ms))
                 self.counts["spot trades without the dividend"] += len(claims)
                 action.claims += claims
             elif action.holders is not None and action.row.terms.kind.has_ex_date:
@@ -298,7 +298,7 @@ def _legs_of_late_match(books: Books, trade: bytes) -> list[tuple[int, list[LegR
     return [*periods.items(), (0, present)]
 
 
-def _spot_purchases(block: Block, asset: bytes, ex_ms: int) -> Iterator[tuple[bytes, bytes, int]]:
+def spot_purchases(block: Block, asset: bytes, ex_ms: int) -> Iterator[tuple[bytes, bytes, int]]:
     """Yield (buyer, seller, units) for fills, taken offers, restricted sales and transfers against another asset."""
     books, moved = block.after, list(zip(block.transactions, block.movements, strict=True))
     passed = [(at, x) for at, x in moved if x.cause is Cause.OWNER and not same_party(books, x.source, x.target)]

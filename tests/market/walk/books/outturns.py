@@ -15,6 +15,11 @@ def is_mandatory(terms: AnnounceReorganisation) -> bool:
     return terms.kind is not Kind.TENDER and (terms.kind is not Kind.CONVERSION or terms.default > 0)
 
 
+def is_ex(terms: AnnounceReorganisation, day: int) -> bool:
+    """Return whether the trades and prices of a day are without a bonus whose record date need not have ended."""
+    return 0 < terms.ex_day <= min(day, terms.record_day)
+
+
 def drawn(seen: int, units: int, part: int, whole: int, start: int = 0) -> int:
     """Of ``whole`` numbered units, ``part`` are taken at equal distances. Count those among the next ``units``."""
     return ((seen + units) * part + start) // whole - (seen * part + start) // whole

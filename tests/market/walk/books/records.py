@@ -10,6 +10,7 @@ from typing import Any
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, PartRow, Table
+from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus
 from p2pledger.market.conditions.published import PublishedValue
@@ -26,7 +27,7 @@ from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import DAY_MS, ROLES, account
-from tests.market.walk.books.outturns import Outturns
+from tests.market.walk.books.outturns import Outturns, is_ex
 
 _NAMES = {account(name): name for name in ROLES}
 
@@ -147,12 +148,17 @@ def published(books: Books, trust: Any, code: str, day: int, asset: bytes = b"")
 
 
 def in_present_units(books: Books, asset: bytes, day: int, price: Fraction) -> Fraction | None:
-    """A split divides an older price, and a partial call keeps it. Any other reorganisation makes it void."""
+    """A split divides an older price, and a partial call keeps it. Any other reorganisation makes it void.
+
+    A price from the ex-date of a bonus issue on is that of a new unit, also before the conversion.
+    """
+    for _, row in books.rows(PendingBonus, PendingBonus.prefix(asset)):
+        price *= Outturns.of(row.terms, books).ratio if is_ex(row.terms, day) else 1
     for _, row in books.rows(Reorganised, Reorganised.prefix(asset)):
         if row.terms.record_day >= day and row.terms.kind is not ReorganisationKind.PARTIAL_CALL:
             if (ratio := Outturns.of(row.terms, books).ratio) is None:
                 return None
-            price /= ratio
+            price /= 1 if is_ex(row.terms, day) else ratio
     return price
 
 

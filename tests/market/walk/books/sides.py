@@ -26,7 +26,7 @@ from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInst
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.matching import IN_DOUBT
 from tests.market.market_world import DAY_MS
-from tests.market.walk.books.outturns import Outturns
+from tests.market.walk.books.outturns import Outturns, is_ex
 from tests.market.walk.books.records import Block, name
 
 _CORRECTED = "reference", "trade_day", "settle_day", "calendar", "legs"
@@ -365,7 +365,7 @@ def _totals(legs: Sequence[Leg | LegRow]) -> Counter:
 def _owed_now(books: Books, legs: Sequence[Leg], trade_day: int) -> Counter | None:
     """Return the legs after the reorganisations since the trade date; None if one leaves no outturn."""
     events = sorted((key[17:25], key, row) for key, row in books.rows(Reorganised) if row.terms.record_day >= trade_day)
-    for _, _, event in events:
+    for event in (row for _, _, row in events if not is_ex(row.terms, trade_day)):
         outturns, successors = Outturns.of(event.terms, books, event.circulating), []
         for leg in legs:
             amounts = outturns.replacing(leg.amount) if leg.asset == event.terms.asset else {leg.asset: leg.amount}

@@ -68,7 +68,7 @@ def _restate(books: Books, place: BlockContext, key: bytes, debt: Debt) -> None:
     assert penalty is not None, "the state is broken: a debt without its penalty"
     calendar = require_calendar(books, require_instruction(books, debt.penalty[1:33]).calendar)
     try:
-        price, is_corrected = reference_price(books, place, calendar, penalty)
+        price, is_corrected = reference_price(books, place, calendar, debt.penalty[1:33], penalty)
     except InvalidInput:
         return  # The price has retired, or the market has other publishers now.
     if is_corrected and (restated := with_amount(penalty, price)) != penalty:

@@ -396,7 +396,7 @@ def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
 def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty) -> Penalty:
     """Return the penalty as charged with its amount, or as unpriced if there is no reference price."""
     try:
-        price, _ = reference_price(books, place, calendar, penalty)
+        price, _ = reference_price(books, place, calendar, identifier, penalty)
     except InvalidInput:
         is_overdue = calendar.day_of(place.time_ms) >= calendar.business_days_after(penalty.day, EXPIRY_BUSINESS_DAYS)
         if is_overdue and not place.has(Gate.PENALTIES_NEVER_LAPSE):

@@ -9,6 +9,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, instrument_of
+from p2pledger.market.conditions.bonus_issues import bonus_ratio, bonuses_since
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import currency_of
@@ -17,9 +18,12 @@ from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of
+from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
+from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 _CHANGING: Final = int(AssetFlag.CLOSED | AssetFlag.MATURED)
@@ -36,7 +40,7 @@ def with_amount(penalty: Penalty, price: Fraction) -> Penalty:
 
 
 def reference_price(
-    books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty
+    books: Books, place: BlockContext, calendar: CalendarRow, instruction: bytes, penalty: Penalty
 ) -> tuple[Fraction, bool]:
     """Return the price of one smallest unit on the day of the fail, and whether a publisher has corrected it.
 
@@ -46,12 +50,25 @@ def reference_price(
     block therefore share the price of any other asset.
     """
     if not place.has(Gate.PENALTIES_BY_DATE) or _may_change(books, penalty.asset):
-        return _fix_price(books, place, calendar, penalty)
-    key = calendar.name, penalty.asset, penalty.money, penalty.day, penalty.matched_ms, penalty.transformed_ms
-    if key not in place.prices:
-        place.prices[key] = _fix_price(books, place, calendar, penalty)
-    fixed: tuple[Fraction, bool] = place.prices[key]
-    return fixed
+        price, is_corrected = _fix_price(books, place, calendar, penalty)
+        bonuses = _later_bonuses(books, place, penalty)
+    else:
+        key = calendar.name, penalty.asset, penalty.money, penalty.day, penalty.matched_ms, penalty.transformed_ms
+        if key not in place.prices:
+            place.prices[key] = *_fix_price(books, place, calendar, penalty), _later_bonuses(books, place, penalty)
+        price, is_corrected, bonuses = place.prices[key]
+    for terms in bonuses:
+        if terms.is_ex_on(require_instruction(books, instruction).trade_day):  # Its quantity is in new units.
+            price /= bonus_ratio(terms)
+    return price, is_corrected
+
+
+def _later_bonuses(books: Books, place: BlockContext, penalty: Penalty) -> list[AnnounceReorganisation]:
+    """Return the bonus issues with an ex-date that had not yet converted the units of ``_fix_price``."""
+    if not place.has(Gate.BONUS_EX_DATE):
+        return []
+    units_ms = penalty.matched_ms or penalty.transformed_ms or penalty.day * DAY_MS
+    return [terms for _, terms in bonuses_since(books, penalty.asset, units_ms) if penalty.day <= terms.record_day]
 
 
 def _may_change(books: Books, asset: bytes) -> bool:

@@ -46,7 +46,7 @@ def first_missed(
         for asset in dict.fromkeys(assets)
         if require_asset(books, asset).kind is AssetKind.SECURITY
         for record_ms, change in timed_changes(books, asset, from_ms)
-        if trade_day <= change.terms.record_day and change.id not in done
+        if trade_day <= change.terms.record_day and change.id not in done and not change.terms.is_ex_on(trade_day)
     )
     return min(missed, key=lambda each: each[0], default=None)
 
