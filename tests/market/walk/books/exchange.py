@@ -154,7 +154,8 @@ class _Replay:
             for book in self.books.values():
                 if book.terms.security == outturns.terms.asset:
                     _require(not book.orders, "an order has outlived its units")
-                    book.split(outturns.ratio or Fraction(1))
+                    is_quoted_ex = 0 < outturns.terms.ex_day <= outturns.terms.record_day
+                    book.split(Fraction(1) if is_quoted_ex else outturns.ratio or Fraction(1))
 
     def _phase_changes(self) -> None:
         for identifier, changes in self.exchange.changes.items():
@@ -394,7 +395,8 @@ class _Replay:
         return self.block.rules_version >= 8 and any(
             order.entered_ms < row.ex_ms <= self.now_ms
             for _, row in books.rows(ActionRow)
-            if row.terms.asset == bought and row.terms.kind.has_ex_date
+            if row.terms.asset == bought
+            if row.terms.kind.has_ex_date or (row.terms.ex_day and row.status < ActionStatus.PAID)
             if row.status is not ActionStatus.WITHDRAWN and not row.is_for_vote
         )
 
