@@ -32,7 +32,7 @@ def is_worth_bundling(item: Unsigned) -> bool:
 
 
 def _has_use_for_path(body: Transaction, keypairs: Sequence[Keypair]) -> bool:
-    return len(keypairs) > 1 or body.operations[0].code == _INSTRUCT
+    return len(keypairs) > 1 or any(first.code == _INSTRUCT for first in body.operations[:1])
 
 
 def _checks_bodies(keypair: Keypair) -> bool:

@@ -24,7 +24,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import CashTolerance
-from p2pledger.primitives.market.instructions import Instruct, Leg
+from p2pledger.primitives.market.instructions import Instruct, Leg, normalise_reference
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.parser import single_value_parser
@@ -112,9 +112,8 @@ class SideTable:
             await trio.lowlevel.checkpoint()
         self._require_counterparties()
         await self._read_markets()
-        placed = next((at for at, venue in enumerate(values["venue"]) if venue or values["otc"][at]), None)
-        if placed is not None:
-            await require_places_in_force(self._client, next(self._build_sides(range(placed, placed + 1))))
+        self._require_distinct_references()
+        await self._require_places()
         self._keys = await self._find_keys(values["by"], names)
 
     def _parse(self, parsers: Mapping[str, Callable[[Cell, bytes], Any]], rows: range) -> dict[str, list[Any]]:
@@ -139,6 +138,24 @@ class SideTable:
             if not (counterparty or by in (seller, buyer)):
                 where, why = f"row {at + 1}", "by is neither the seller nor the buyer"
                 raise InvalidInput("field counterparty is missing", where=where, why=why, code="missing_field")
+
+    def _require_distinct_references(self) -> None:
+        """The ledger would refuse the second row as a repeat, which a caller takes for "it has entered"."""
+        first_rows: dict[tuple[bytes, str], int] = {}
+        for at, (by, reference) in enumerate(self._rows("by", "own_reference")):
+            if (first := first_rows.setdefault((by, normalise_reference(reference)), at)) != at:
+                what, hint = f"row {first + 1} has the same own reference", "Give each booking its own"
+                raise InvalidInput(what, where=f"row {at + 1}", hint=hint, code="usage")
+
+    async def _require_places(self) -> None:
+        """Check the first row that states a place of trade, and the first that states two."""
+        counts = [bool(venue) + otc for venue, otc in self._rows("venue", "otc")]
+        for at in sorted(counts.index(count) for count in (1, 2) if count in counts):
+            try:
+                await require_places_in_force(self._client, next(self._build_sides(range(at, at + 1))))
+            except InvalidInput as error:
+                error.where = f"row {at + 1}"
+                raise
 
     async def _read_markets(self) -> None:
         defaults, rows = SideDefaults(), self._rows("security", "amount", "money", "calendar")

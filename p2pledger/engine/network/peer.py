@@ -78,6 +78,7 @@ from p2pledger.engine.network.heaviest import HeaviestChainExchange
 from p2pledger.engine.network.heavy_queries import HeavyQueries, HeavyQuery
 from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST_ID, LastVotes
 from p2pledger.engine.network.node_protocol import NodeProtocol
+from p2pledger.engine.network.older_clients import adapt_answer
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.peer_reports import PeerReports
 from p2pledger.engine.network.peer_scores import LIMIT_POINTS, PeerScores
@@ -94,7 +95,6 @@ from p2pledger.engine.network.queries import (
     answer_or_fail,
     can_run_in_worker,
     effort_of,
-    refuse_undecodable_batch,
     session_access,
 )
 from p2pledger.engine.network.read_index import CLAIM_QUERY, ReadIndex
@@ -618,9 +618,14 @@ class Peer:
     def _is_denied(self, session: PeerSession, query: Query) -> bool:
         return bool(session.guest) and query.kind not in self.node.application.guest_queries
 
-    def _respond(self, session: PeerSession, query: Query, finish: AnswerMarker) -> None:
+    def _respond(self, session: PeerSession, query: Query, mark: AnswerMarker) -> None:
         if session.number not in self._sessions:
             return  # It has left while its query waited.
+
+        def finish(reply: Answer) -> Answer | MarkedAnswer:
+            adapt = partial(adapt_answer, self.node, session.identity.wire_version, query.kind, reply)
+            return mark(answer_or_fail(query, adapt) if session.is_client or query.kind == "batch" else reply)
+
         if self._is_denied(session, query):
             sentence = f"only members may send the query {query.kind!r}"
             self._send_answer(session, finish(Answer(query.request, "not_entitled", (sentence,))))
@@ -643,9 +648,7 @@ class Peer:
             self._send_answer(session, finish(answer_or_fail(query, partial(self._answer_light, session, query))))
 
     def _answer_light(self, session: PeerSession, query: Query) -> Answer:
-        identity = session.identity
-        reply = answer(query, self.node, self.status(), session.key, identity.name)
-        return refuse_undecodable_batch(self.node, identity.wire_version, reply) if query.kind == "batch" else reply
+        return answer(query, self.node, self.status(), session.key, session.identity.name)
 
     def _send_answer(self, session: PeerSession, reply: Answer | MarkedAnswer, *, overtakes: bool = False) -> None:
         if reply.code == FAILED_CODE:

@@ -32,7 +32,6 @@ from p2pledger.engine.network.storage_queries import (
 from p2pledger.engine.node.archive import Damaged, read_if_intact
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Answer, Query
-from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -47,8 +46,6 @@ if not TYPE_CHECKING:
 
 _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
-_LAST_READABLE_RULES: Final = {1: 7, 2: 7, 3: 7, 4: 8}
-"""By earlier wire version, the last rules version whose transactions its clients may be sent."""
 _HEAVY_KINDS: Final = ("transactions", "snapshot", LOG_QUERY)
 """Queries whose answers read a whole block, or from the disk."""
 PIPELINED_KINDS: Final = ("snapshot", LOG_QUERY)
@@ -179,19 +176,6 @@ def answer_block_ages(query: Query, node: Node, now_ms: int) -> Answer:
     """Return the ages of the last final blocks by the node's steady clock, which no leader can falsify."""
     lines = tuple((height, max(0, now_ms - final_ms)) for height, final_ms in node.final_arrivals)
     return Answer(query.request, "", answers.BlockAgesAnswer(lines).values())
-
-
-def refuse_undecodable_batch(node: Node, wire_version: int, reply: Answer) -> Answer:
-    """Replace the answer to ``batch`` if the client's release cannot decode it, and would report an internal error."""
-    readable = _LAST_READABLE_RULES.get(wire_version)
-    if reply.code or readable is None or node.next_rules_version <= readable:
-        return reply
-    genesis, (data,) = node.genesis, reply.result
-    rules_version = core.scan_batch(data, genesis.network_id, limits_of(genesis.parameters)).rules_version
-    if rules_version <= readable:
-        return reply
-    sentence = f"a block has transactions of rules version {rules_version}: upgrade p2pledger here to read them"
-    return Answer(reply.request, "client_too_old", (sentence,))
 
 
 def _dispatch_query(node: Node, query: Query, reader: Access) -> answers.Reply | answers.ForksAnswer:

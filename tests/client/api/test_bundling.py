@@ -5,6 +5,7 @@ import trio
 
 import p2pledger
 from p2pledger import Keypair, Reason
+from p2pledger.primitives.chain.transactions import Transfer
 from tests.client.api.market_calls import BOND, CASH, bonds, local_cluster
 from tests.client.api.side_tables import SHARED, both_sides, market, signed_of
 
@@ -60,3 +61,16 @@ async def test_a_signer_that_checks_bodies_sees_each_one(is_external):
         signed = await signed_of(ledger, outcomes)
         assert sorted(bodies) == sorted(x.transaction.encode() for x in signed if checking.public_key in x.signers)
         assert [bool(each.path) for each in signed] == [False] * 5 + [False, not is_external] * 5
+
+
+@pytest.mark.slow
+async def test_an_empty_transaction_is_malformed_also_beside_another_call():
+    async with local_cluster() as cluster:
+        client, account = await cluster.client(), cluster.consortium.account
+        payer, keys = account("broker-1"), [cluster.consortium.keypair("broker-1")]
+        async with trio.open_nursery() as nursery:
+            transfer = Transfer(payer, account("broker-2"), p2pledger.asset_id(BOND), 1)
+            nursery.start_soon(client.transact, [transfer], payer, keys)
+            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint()
+            assert (await client.transact([], payer, keys)).reason is Reason.MALFORMED

@@ -177,3 +177,21 @@ async def test_a_kill_during_the_call_loses_and_doubles_nothing(victim, tmp_path
             if not (after := page.next):
                 break
         assert len(identifiers) == 2 * count
+
+
+@pytest.mark.slow
+async def test_two_different_rows_with_one_own_reference_are_reported_before_anything_is_sent():
+    """The second is refused with ``identifier_used``, which a caller who repeats the call takes for "has entered"."""
+    async with local_cluster() as cluster:
+        ledger = await market(cluster)
+        with pytest.raises(InvalidInput, match="row 2"):
+            await ledger.enter_sides([sale(1), sale(1, quantity=5)], **SHARED)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("first", [{}, {"otc": True}])
+async def test_a_row_with_two_places_is_named_before_anything_is_sent(first):
+    async with local_cluster() as cluster:
+        ledger = await market(cluster)
+        with pytest.raises(InvalidInput, match="row 2"):
+            await ledger.enter_sides([sale(1, **first), sale(2, venue="broker-5", otc=True)], **SHARED)
