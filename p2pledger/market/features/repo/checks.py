@@ -84,7 +84,9 @@ def require_eligible(
 
 
 def require_covered(prices: Prices, missing: int, what: str) -> None:
-    """Refuse with ``margin_short``, naming the amount, if any cover is missing."""
+    """Refuse with ``margin_short``, naming the amount, if any cover is missing; or with the price that it lacks."""
+    if missing > 0 and prices.missing:
+        raise Refused(Reason.STALE_PRICE, prices.missing)
     if missing > 0:
         decimals = require_asset(prices.books, prices.terms.money).decimals
         raise Refused(Reason.MARGIN_SHORT, f"{what}: {amount_text(missing, decimals)} short")
