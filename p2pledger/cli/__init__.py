@@ -45,7 +45,7 @@ def main() -> None:
         sys.stderr = sys.stderr or os.fdopen(os.open(os.devnull, os.O_WRONLY), "w")
         from p2pledger.cli.output import show_all_letters
         from p2pledger.cli.tree import build_app
-        from p2pledger.engine.interruption import interrupt_on_sigterm
+        from p2pledger.engine.interruption import discard_stalled_output, interrupt_on_sigterm
         from p2pledger.engine.system import raise_default_open_files
 
         raise_default_open_files()
@@ -53,7 +53,12 @@ def main() -> None:
         show_all_letters(sys.stdout)
         if is_heard:
             signal.signal(signal.SIGINT, signal.default_int_handler)
-        with interrupt_on_sigterm(lambda: sigterms.append(True)):
+
+        def on_sigterm() -> None:
+            sigterms.append(True)
+            discard_stalled_output()
+
+        with interrupt_on_sigterm(on_sigterm):
             app()
     except KeyboardInterrupt:  # before a command was there to say it
         sys.exit(130)

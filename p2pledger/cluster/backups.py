@@ -22,8 +22,8 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import IO, Any, Final
 
-from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.empty_directory import populate_empty_directory
+from p2pledger.client.access.consortium import load_genesis, node_directory
+from p2pledger.client.access.empty_directory import build_directory
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.cluster.admitting import write_admission
@@ -171,9 +171,13 @@ def restore(
 
     Raises BadConfiguration ``bad_backup`` or DamagedStore, and then leaves the directory empty.
     """
-    with populate_empty_directory(directory, [path, member_key]):
-        _unpack(path, directory)
-        institution = Institution.from_card_file(directory)
+    with _open_backup(path):  # A mistyped file must change nothing.
+        pass
+    if member_key is not None:
+        KeyFile.load(member_key)
+    with build_directory(directory, [path, member_key]) as built:
+        _unpack(path, built)
+        institution = Institution.load(built)
         institution.pin_block(institution.network())
         folder, config = institution.node_folder, load_config(institution.node_folder)
         height = verify_block_log(folder, bool) if (folder / CHAIN_FILE).exists() else 0
@@ -185,9 +189,10 @@ def restore(
         institution.member_key_file.parent.mkdir(mode=0o700)
         if member_key is not None:
             institution.import_member_key(member_key)
-        institution = rekey(institution, encrypt=encrypt, token=token)
+        final_folder = node_directory(directory, institution.card.name)
+        institution = rekey(institution, encrypt=encrypt, token=token, final_folder=final_folder)
         write_admission(institution, is_new_key=True)
-        return institution, height
+    return replace(institution, directory=directory), height
 
 
 @contextmanager
@@ -238,13 +243,18 @@ def _unpack(path: Path, directory: Path) -> None:
 
 
 def rekey(
-    institution: Institution, *, encrypt: bool = False, token: Pkcs11Token | None = None, key: Keypair | None = None
+    institution: Institution,
+    *,
+    encrypt: bool = False,
+    token: Pkcs11Token | None = None,
+    key: Keypair | None = None,
+    final_folder: Path | None = None,
 ) -> Institution:
     """Give a stopped node a new key, and keep its blocks. The old key and vote log move to ``retired-*/``.
 
     The new key is encrypted, generated in a ``token``, or an unused external ``key``; by default it is protected like
     the old one. The old key is retired only after every check. If the process is killed, the node cannot vote with the
-    old key, and a second call finishes the work.
+    old key, and a second call finishes the work. A prompt names ``final_folder``, if the node will move there.
     """
     folder, network_id = institution.node_folder, load_genesis(institution.directory).network_id
     old_key = institution.card.node_key
@@ -262,7 +272,7 @@ def rekey(
         if is_present(folder, CHAIN):
             with closing(Connection(folder, CHAIN)) as chain:
                 chain.check_owner(network_id, None)
-        passphrase = passphrase_for_new_key(folder / KEY_FILE) if encrypt else None
+        passphrase = passphrase_for_new_key((final_folder or folder) / KEY_FILE) if encrypt else None
         keypair = key or (token.generate_for(folder.name, "node") if token else Keypair.from_seed(os.urandom(32)))
         with defer_interruption():
             _retire_key(folder, old_key)

@@ -3,7 +3,7 @@
     step                                                   is skipped if
     1. check the member key, the settings and the ports
     2. recreate the node's folder                          it has its configuration and genesis
-    3. check that the others form a quorum                 the old key is of no use any more
+    3. check that the others can and may seat a new key    the old key is of no use any more
     4. give the node a new key                             its vote log is empty, and is not a copy
     5. store the validators' addresses
     6. check that the seated key is silent                 the operator retires it, or the ledger has the new key
@@ -20,6 +20,7 @@ succeeds for a key whose seat has not begun on the ledger. Such a key cannot hav
 from __future__ import annotations
 
 import shlex
+import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from enum import Enum, auto
@@ -35,6 +36,7 @@ from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost
+from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.outcomes import Refused
 from p2pledger.cluster.admitting import write_admission
 from p2pledger.cluster.backups import rekey
@@ -58,6 +60,7 @@ from p2pledger.engine.directory.restore_detection import (
     is_marked_original,
     require_newest_votes,
 )
+from p2pledger.engine.ledger.rule import Refused as RuleRefused
 from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.rpc.staleness import StaleAnswer
 from p2pledger.engine.server.safety_stop import require_no_stop, require_not_ended
@@ -68,6 +71,9 @@ from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.scratch import require_space
 from p2pledger.engine.storage.tables import CHAIN_FILE
+from p2pledger.market.features.governance import key_replacement
+from p2pledger.market.features.governance.rows import LastReplacementRow
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -78,6 +84,12 @@ from p2pledger.primitives.policies import Policy
 _POLL_INTERVAL_S: Final = 0.5
 _SILENCE_S: Final = 25.0
 """How long the others may still count a validator as heard after its machine has lost power."""
+_ADVICE_TIMEOUT_S: Final = 10.0
+"""How long a refusal waits for the other validators, only to give the right advice."""
+_KEEPS_KEY_HINT: Final = (
+    "The node keeps its key, and 'p2pledger node run' starts it. To give up the key all the same, as after a theft or "
+    "a rollback, run 'p2pledger node rekey --yes' and repeat this. The new key then needs {}"
+)
 _MIN_FREE_BYTES: Final = 16 * 2**20
 """The room that a node needs to start."""
 _NO_OPTIONS: Final = SettingOptions()
@@ -106,11 +118,13 @@ def prepare_node(
     options: SettingOptions = _NO_OPTIONS,
     member_key: Path | None = None,
     before_retiring: Callable[[Institution], None] = lambda institution: None,
+    before_advising: Callable[[Institution], None] = lambda institution: None,
 ) -> Institution:
     """Give a stopped validator a folder and an unused key, unless it has them.
 
-    Raises InvalidInput ``vote_log_intact`` if the old key may still be usable, unless ``retires_key``. Before such a
-    key is retired, ``before_retiring`` can still refuse. ``member_key`` is copied if the directory has none.
+    Raises InvalidInput ``vote_log_intact`` if the old key may still be usable, unless ``retires_key``;
+    ``before_advising`` can raise a more exact error first. Before such a key is retired, ``before_retiring`` can still
+    refuse. ``member_key`` is copied if the directory has none.
     """
     institution = Institution.load(directory)
     genesis = load_genesis(directory)
@@ -135,6 +149,7 @@ def prepare_node(
     log = _inspect_vote_log(institution)
     if log is _VoteLog.POSSIBLY_WHOLE:
         if not retires_key:
+            before_advising(institution)
             raise _intact_error("its vote log may be whole", "repeat this with --retire-key")
         before_retiring(institution)
     institution = replace(institution, card=card)
@@ -151,6 +166,10 @@ def prepare_node(
 def _require_member_key(institution: Institution, given: Path | None) -> None:
     path = institution.member_key_file
     if given is not None and not path.exists():
+        if KeyFile.load(given).keypair.public_key.hex() != institution.card.member_key:
+            what = f"this is not the member key in the card of {institution.card.name}"
+            hint = f"Give the right file. If the key was rotated after {CARD_FILE} was saved, copy it to {path}"
+            raise InvalidInput(what, where=str(given), hint=hint, code="no_key")
         path.parent.mkdir(mode=0o700, exist_ok=True)
         institution.import_member_key(given)
     if not path.exists():
@@ -212,8 +231,11 @@ def is_sole_validator(institution: Institution) -> bool:
     return all(contact.name == institution.card.name for contact in institution.contacts())
 
 
-async def require_quorum(institution: Institution, report: Callable[[str], None], timeout_s: float) -> None:
-    """Raise P2PLedgerError ``no_quorum`` unless the other validators could seat a new key without this node."""
+async def require_replaceable_key(institution: Institution, report: Callable[[str], None], timeout_s: float) -> None:
+    """Check that a new key would get the seat at once, before a usable key is given up.
+
+    Raises P2PLedgerError ``no_quorum``, ``vote_needed`` or ``no_key``.
+    """
 
     async def check(client: Client, remote: RemoteNetwork) -> None:
         _, _, [(_, present), *_], _ = await sets_of(client, client.genesis)
@@ -222,6 +244,10 @@ async def require_quorum(institution: Institution, report: Callable[[str], None]
         answers = await poll_validators(institution, member_key, await _fetch_contacts(client, institution), others)
         if (weight := sum(others[key] for key in answers)) < present.quorum:
             raise CannotConnect("too few of them answer", why=f"their weight is {weight}, of {present.quorum} needed")
+        if obstacle := await _find_obstacle(client, institution.card.name):
+            hint = _KEEPS_KEY_HINT.format("a vote")
+            raise P2PLedgerError("a new node key would need a vote", why=obstacle, hint=hint, code="vote_needed")
+        await _require_signers(client, remote, institution.card.name, _KEEPS_KEY_HINT.format("the other key holders"))
 
     try:
         await _with_other_validators(institution, check, report, timeout_s)
@@ -232,6 +258,64 @@ async def require_quorum(institution: Institution, report: Callable[[str], None]
                 "need a restart of the network, first run 'p2pledger node rekey --yes'"
             )
         raise
+
+
+async def _find_obstacle(client: Client, name: str) -> str:
+    """Return why the ledger would not let a member replace its node key now, or ""."""
+    height, _, sets, convicted = await sets_of(client, client.genesis)
+    present, planned, account = sets[0][1], sets[-1][1], genesis_account_id(name)
+    if obstacle := await _find_unsupported_case(client, name, planned):
+        return obstacle
+    rows = await rows_of_kind(client, LastReplacementRow.table, LastReplacementRow.prefix())
+    last = rows.get(LastReplacementRow.key(account))
+    block_time_ms = Block.decode((await client.block(height)).block).header.time_ms if height else 0
+    time_ms = max(block_time_ms, time.time_ns() // 1_000_000)
+    key = next(seat.key for seat in planned.members if seat.name == name)
+    try:
+        key_replacement.require_interval(LastReplacementRow.decode(last) if last else None, time_ms)
+        old = key_replacement.require_lasting_seat(present, planned, account, key, has_evidence=key in convicted)
+        key_replacement.require_serving_quorum(present, planned, old)
+    except RuleRefused as refusal:
+        return refusal.rule
+    return ""
+
+
+async def _find_unsupported_case(client: Client, name: str, planned: Validators) -> str:
+    """Return why no ``ReplaceNodeKey`` can be built for a member, or ""."""
+    if (seats := sum(seat.name == name for seat in planned.members)) != 1:
+        return f"{name} has {seats or 'no'} seats"
+    if not ReplaceNodeKey.exists_in((await read_standing(client)).in_force):
+        return f"a member replaces its own key only from rules version {ReplaceNodeKey.rules_version} on"
+    return ""
+
+
+async def _require_signers(client: Client, remote: RemoteNetwork, name: str, hint: str) -> list[Keypair]:
+    """Return the local keys of a member. Raises InvalidInput ``no_key`` unless they satisfy its policy."""
+    keypairs = await remote.keypairs(client, [name])
+    policy = Policy.decode((await client.party(genesis_account_id(name))).policy)
+    if not policy.satisfied_by([keypair.public_key for keypair in keypairs]):
+        raise InvalidInput(f"the keys here do not suffice to sign for {name}", hint=hint, code="no_key")
+    return keypairs
+
+
+async def require_silent_seat(institution: Institution, report: Callable[[str], None], timeout_s: float) -> None:
+    """Raise InvalidInput ``seat_in_use`` while the seated key is at work, as it is if this directory is a copy.
+
+    It passes if the other validators cannot be reached, since ``require_replaceable_key`` then protects the seat.
+    """
+
+    async def check(client: Client, remote: RemoteNetwork) -> None:
+        _, _, sets, _ = await sets_of(client, client.genesis)
+        member_key = remote.consortium.keypair(institution.card.name)
+        contacts = await _fetch_contacts(client, institution)
+        await _require_silence(institution, member_key, contacts, [validators for _, validators in sets])
+
+    try:
+        await _retry_while_heard(institution, check, report, min(timeout_s, _ADVICE_TIMEOUT_S))
+    except P2PLedgerError as error:
+        if error.code != "no_quorum":
+            raise
+        report(f"it is unknown whether the seated key votes elsewhere: {error.why}")
 
 
 async def claim_seat(
@@ -245,11 +329,21 @@ async def claim_seat(
     genesis = load_genesis(institution.directory)
     for validators in (genesis.validator_set, *(restart.validators for restart in genesis.restarts)):
         _require_not_serving(institution, validators)
+    claim = partial(_claim_through, institution=institution, retires_key=retires_key)
+    return await _retry_while_heard(institution, claim, report, timeout_s)
+
+
+async def _retry_while_heard(
+    institution: Institution,
+    work: Callable[[Client, RemoteNetwork], Awaitable[_T]],
+    report: Callable[[str], None],
+    timeout_s: float,
+) -> _T:
+    """Like ``_with_other_validators``, but give the seated key time to fall silent. Raises ``seat_in_use``."""
     silent_by_s = trio.current_time() + _SILENCE_S
     while True:
         try:
-            claim = partial(_claim_through, institution=institution, retires_key=retires_key)
-            return await _with_other_validators(institution, claim, report, timeout_s)
+            return await _with_other_validators(institution, work, report, timeout_s)
         except _StillHeard as heard:
             if trio.current_time() >= silent_by_s:
                 raise _seat_in_use_error(str(heard)) from None
@@ -305,27 +399,20 @@ async def _submit_replacement(
 ) -> str:
     """Submit the replacement. Return why the ledger does not allow it, or "" once it is final."""
     name = institution.card.name
-    seats = [seat for seat in planned.members if seat.name == name]
-    if len(seats) != 1:
-        return f"{name} has {len(seats) or 'no'} seats"
-    if not ReplaceNodeKey.exists_in((await read_standing(client)).in_force):
-        return f"a member replaces its own key only from rules version {ReplaceNodeKey.rules_version} on"
+    if obstacle := await _find_unsupported_case(client, name, planned):
+        return obstacle
+    old_key = next(seat.key for seat in planned.members if seat.name == name)
     account = genesis_account_id(name)
     node_key = load_keypair(institution.node_folder)
     try:
-        operation = ReplaceNodeKey.with_proof(client.genesis.network_id, account, seats[0].key, node_key)
+        operation = ReplaceNodeKey.with_proof(client.genesis.network_id, account, old_key, node_key)
     finally:
         await stop_signers([node_key])
-    keypairs = await remote.keypairs(client, [name])
-    policy = Policy.decode((await client.party(account)).policy)
-    if not policy.satisfied_by([keypair.public_key for keypair in keypairs]):
-        raise InvalidInput(
-            f"the keys here do not suffice to sign for {name}",
-            hint=f"Have this approved, and then run the node: p2pledger tx raw replace-node-key "
-            f"--by {shlex.quote(name)} --old-key {operation.old_key.hex()} --new-key {operation.new_key.hex()} "
-            f"--proof {operation.proof.hex()} --for-approval",
-            code="no_key",
-        )
+    hint = (
+        f"Have this approved, and then run the node: p2pledger tx raw replace-node-key --by {shlex.quote(name)} "
+        f"--old-key {old_key.hex()} --new-key {operation.new_key.hex()} --proof {operation.proof.hex()} --for-approval"
+    )
+    keypairs = await _require_signers(client, remote, name, hint)
     try:
         (await client.transact([operation], account, keypairs)).check()
     except Refused as refusal:

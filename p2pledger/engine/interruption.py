@@ -1,15 +1,22 @@
 """Makes SIGTERM end a command as Ctrl-C does, and defers both during steps that must not be cut in two.
 
-Only the main thread receives signals, so neither function has an effect in another thread.
+Only the main thread receives signals, so neither context manager has an effect in another thread.
 """
 
 from __future__ import annotations
 
 import os
+import select
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from typing import Final
+
+_STALL_S: Final = 1.0
+"""How long an interrupted command waits for the reader of its output."""
+_POLL_INTERVAL_S: Final = 0.1
 
 
 @contextmanager
@@ -42,6 +49,29 @@ def interrupt_on_sigterm(on_sigterm: Callable[[], object] = lambda: None) -> Ite
     finally:
         if not is_interrupted:
             signal.signal(signal.SIGTERM, previous)
+
+
+def discard_stalled_output() -> None:
+    """From now on, discard stdout or stderr once its reader has stalled. Give it as ``on_sigterm``.
+
+    Otherwise the cleanup's messages, or the last flush, would keep the process alive for as long as that reader.
+    """
+    threading.Thread(target=_watch_output, name="output watch", daemon=True).start()
+
+
+def _watch_output() -> None:
+    main_thread = threading.main_thread().ident
+    assert main_thread is not None
+    while True:
+        time.sleep(_POLL_INTERVAL_S)
+        for descriptor in 1, 2:
+            with suppress(OSError):
+                if not select.select([], [descriptor], [], _STALL_S)[1]:
+                    null = os.open(os.devnull, os.O_WRONLY)
+                    os.dup2(null, descriptor)
+                    os.close(null)
+                    # The handler ignores this signal, but a blocked write starts again, with the new file.
+                    signal.pthread_kill(main_thread, signal.SIGTERM)
 
 
 @contextmanager

@@ -16,6 +16,7 @@ import typer
 
 from p2pledger.cli.output import command, counted, root_cause, say
 from p2pledger.cli.shared.fitting import table, wrap
+from p2pledger.engine.interruption import discard_stalled_output
 from p2pledger.lab.bench.interruption import interrupt_on_sigterm
 from p2pledger.primitives.errors import InvalidInput
 
@@ -145,7 +146,7 @@ def warn_if_busy() -> str:
 
 def benchmark_command(function: Callable[..., None]) -> Callable[..., None]:
     """Wrap a benchmark as ``command`` does. After SIGTERM it exits with 130, as after Ctrl-C."""
-    return interrupt_on_sigterm()(command(function))
+    return interrupt_on_sigterm(discard_stalled_output)(command(function))
 
 
 def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> Results:

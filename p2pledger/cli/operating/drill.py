@@ -25,14 +25,14 @@ def drill(
         ),
     ] = None,
     directory: Annotated[
-        Path,
+        Path | None,
         typer.Option(
             "--directory",
             "-d",
             envvar="P2PLEDGER_DIRECTORY",
-            help="If an institution is there, it must be the backup's.",
+            help="The institution whose backup it must be.",
         ),
-    ] = DEFAULT_DIRECTORY,
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Restore a backup into a temporary folder, verify it, and report its age. Exit code 1 if a check fails.
@@ -53,7 +53,9 @@ def drill(
     keypair = KeyFile.load(member_key).keypair if member_key else None
     if keypair is not None:
         keypair.sign(KEY_CHECK_TAG + bytes(32))  # Any prompt comes before the long part.
-    own = (Institution.load(directory).card, load_genesis(directory)) if is_institution(directory) else None
+    if directory is None and is_institution(DEFAULT_DIRECTORY):
+        directory = DEFAULT_DIRECTORY
+    own = (Institution.load(directory).card, load_genesis(directory)) if directory is not None else None
     result = drill_backup(file)
     findings, card = list(result.findings), result.card
     if own is not None:

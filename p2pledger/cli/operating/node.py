@@ -412,6 +412,7 @@ def restore(
     \b
     Example: p2pledger node restore alpha.backup --member-key Alpha.json -d alpha
     """
+    from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.cluster import backups
 
     place = token_of(module, token, {"--encrypt": encrypt})
@@ -422,6 +423,11 @@ def restore(
         say(
             f"the member key is not here: put it at {institution.member_key_file}, or replace it "
             f"(see 'p2pledger docs integrating/keys')"
+        )
+    if member_key is not None and KeyFile.load(member_key).keypair.public_key.hex() != institution.card.member_key:
+        warn(
+            f"{member_key} is not the member key that the backup names. Unless the key was rotated since, replace "
+            f"{institution.member_key_file} with the right one"
         )
     _tell_new_key("restore", institution, as_json, height=height)
     say("If this was only a test, delete the directory. 'p2pledger node drill' tests a backup and leaves nothing")

@@ -56,7 +56,13 @@ def recover(
     """
     import trio
 
-    from p2pledger.cluster.node_recovery import claim_seat, prepare_node, require_quorum, restart_instructions
+    from p2pledger.cluster.node_recovery import (
+        claim_seat,
+        prepare_node,
+        require_replaceable_key,
+        require_silent_seat,
+        restart_instructions,
+    )
     from p2pledger.cluster.recovery_settings import SettingOptions
     from p2pledger.primitives.errors import P2PLedgerError
 
@@ -69,7 +75,8 @@ def recover(
         token=hardware,
         options=SettingOptions(address or None, listen or None, region, metrics, index, keep, from_snapshot or None),
         member_key=member_key,
-        before_retiring=lambda stopped: trio.run(require_quorum, stopped, say, timeout),
+        before_retiring=lambda stopped: trio.run(require_replaceable_key, stopped, say, timeout),
+        before_advising=lambda stopped: trio.run(require_silent_seat, stopped, say, timeout),
     )
     node.print_key_location(institution)
     try:

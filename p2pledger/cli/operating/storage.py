@@ -63,7 +63,7 @@ def prune(
     Example: p2pledger node storage prune VENUE-A --keep 100000
     """
     from p2pledger.engine.server.disk_usage import usage_of
-    from p2pledger.engine.server.pruning import prune_directory
+    from p2pledger.engine.server.pruning import lagging_index_height, prune_directory
     from p2pledger.engine.storage.holds import lowest_hold
     from p2pledger.engine.storage.reserve import share_reserve, using_reserve
     from p2pledger.primitives.names import suggest_name
@@ -76,6 +76,7 @@ def prune(
             before = usage_of(folders[node])
             blocks = prune_directory(folders[node], keep) if before.final_height else 0
             after = usage_of(folders[node])
+            indexed = lagging_index_height(folders[node], after.first_height, after.final_height)
     except P2PLedgerError as error:
         if error.code == "directory_in_use":
             error.hint = "Stop the node first. With keep_blocks in its config.json it prunes while it runs"
@@ -93,6 +94,12 @@ def prune(
         return
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= after.first_height:
         say(f"More blocks stay than --keep asks for: {hold.to_error()}.")
+    elif indexed is not None:
+        say(
+            f"More blocks stay than --keep asks for: the index has only reached height {indexed}. Run the node until "
+            f"it has caught up. On a full disk, first delete the files in {folders[node] / 'index' / 'feed'} "
+            "(see 'p2pledger docs storage')."
+        )
     else:
         say(
             "More blocks stay than --keep asks for: a node prunes only below a snapshot (see 'p2pledger docs storage')."

@@ -38,6 +38,7 @@ def pfmi(
     Example: p2pledger report pfmi --operator operator.toml --since 2026-03-02 --out pfmi.html
     """
     from p2pledger.client.access.directory import clocks_ahead_ms
+    from p2pledger.engine.storage.files import write_output
     from p2pledger.oversight.pfmi.disclosure import disclosure_of
     from p2pledger.oversight.pfmi.operator_file import QUESTIONS, read_answers, template
     from p2pledger.oversight.pfmi.page import page_of
@@ -56,7 +57,7 @@ def pfmi(
         disclosure = disclosure_of(source.past, height, since, answers)
     if out or not common.as_json:
         out = out or Path("pfmi.html")
-        out.write_text(page_of(disclosure), "utf-8")
+        write_output(out, page_of(disclosure).encode())
         applying = [each for each in disclosure.principles if each.applies]
         unstated = sum(not each.operator_statement for each in applying)
         say(f"wrote {out}: {len(applying)} principles apply, and {unstated} await the operator's statement")

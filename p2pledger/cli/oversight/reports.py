@@ -139,6 +139,7 @@ def exposure(
     Examples: p2pledger report exposure --party broker-1 --at 2026-03-02
               p2pledger report exposure --in CNY@ICBC --publisher VENUE-A --group ultimate --graph exposure.svg
     """
+    from p2pledger.engine.storage.files import write_output
     from p2pledger.oversight.reports.exposure import Exposure, exposures
     from p2pledger.oversight.reports.exposure_graph import captions_of, exposure_svg
     from p2pledger.oversight.reports.valued_exposure import valued_exposure
@@ -160,7 +161,7 @@ def exposure(
             about = (
                 f"at {source.about['time']}{'' if source.about['whole_market'] else f', as {report.reader} sees it'}"
             )
-            graph.write_text(exposure_svg(valued, captions_of(valued, about)), encoding="utf-8")
+            write_output(graph, exposure_svg(valued, captions_of(valued, about)).encode())
             say(escape_invisible(f"wrote {graph}"))
         _print_valued(form, source, valued)
 

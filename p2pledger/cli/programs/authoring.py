@@ -37,6 +37,7 @@ def new(
     Example: p2pledger program new note --template autocallable
     """
     from p2pledger.client.programs import compiler
+    from p2pledger.engine.storage.files import write_new_outputs
 
     folder, stem = Path(name).parent, Path(name).name.removesuffix(".vy")
     if not re.fullmatch(r"\w[\w-]{0,63}", stem, re.ASCII):
@@ -50,9 +51,8 @@ def new(
     for path in filter(Path.exists, files):
         raise InvalidInput(f"{path} exists already", hint="Choose another name", code="usage")
     folder.mkdir(parents=True, exist_ok=True)
-    for path, content in files.items():
-        with path.open("xb") as file:
-            file.write(content)
+    write_new_outputs(files)
+    for path in files:
         print(path)
     say(f"next: pytest {path}")
 

@@ -40,6 +40,7 @@ def certificate(
     from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
     from p2pledger.client.access.institution import stored_nodes
     from p2pledger.engine.ledger.finality import check_finality
+    from p2pledger.engine.storage.files import write_output
     from p2pledger.oversight.verification.finality import finality_in
     from p2pledger.primitives.errors import InvalidInput
 
@@ -51,7 +52,7 @@ def certificate(
     proof = finality_in(genesis, node_directory(directory, name), seats[name].key, height)
     data = proof.encode()
     found = check_finality(data, genesis.hash)
-    out.write_bytes(data)
+    write_output(out, data)
     if as_json:
         emit("p2pledger.certificate/1", {"file": str(out), "bytes": len(data), **_values(found)})
     else:

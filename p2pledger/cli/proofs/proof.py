@@ -57,6 +57,7 @@ def holdings(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.proofs import fetch_holding_proof
     from p2pledger.engine.ledger.finality import FinalityProof
+    from p2pledger.engine.storage.files import write_output
     from p2pledger.market.proofs.holding_proof import check_holding
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.notation.operations import parse_field
@@ -72,7 +73,7 @@ def holdings(
             return await fetch_holding_proof(client, genesis, account, named, turns)
 
     data = trio.run(run)
-    out.write_bytes(data)
+    write_output(out, data)
     found = check_holding(data, genesis.hash)
     if common.as_json:
         emit("p2pledger.proof.holdings/1", {"file": str(out), "bytes": len(data), **holding_values(found)})
@@ -102,6 +103,7 @@ def record(
     """
     from p2pledger.client.api.references import resolve_retired_record
     from p2pledger.client.api.retired import fetch_record_proof
+    from p2pledger.engine.storage.files import write_output
     from p2pledger.market.proofs.record_proof import check_record
     from p2pledger.primitives.notation.operations import parse_field
     from p2pledger.primitives.schema.forms import Account
@@ -113,7 +115,7 @@ def record(
 
     (data, found), names = read_view(directory, node, ask, reader)
     if out is not None:
-        out.write_bytes(data)
+        write_output(out, data)
     _tell_record("p2pledger.proof.record/1", found, {"file": out and str(out)}, as_json, names)
 
 

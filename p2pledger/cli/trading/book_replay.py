@@ -71,6 +71,7 @@ def replay(
 
     import trio
 
+    from p2pledger.engine.storage.files import write_output
     from p2pledger.lab.book_replay import files, run
 
     form = one_format(as_json, as_csv)
@@ -88,9 +89,9 @@ def replay(
     options = {"stops": {*priced, *shown}, "levels": levels, "validators": validators, "progress": _progress(len(rows))}
     result = trio.run(partial(run.replay, rows, terms, **options))  # type: ignore[arg-type]
     if indicative:
-        indicative.write_text(compact_csv(_INDICATIVE, _indicative_rows(result, priced)), encoding="utf-8")
+        write_output(indicative, compact_csv(_INDICATIVE, _indicative_rows(result, priced)).encode())
     if depth:
-        depth.write_text(compact_csv(_DEPTH, _depth_rows(result, shown)), encoding="utf-8")
+        write_output(depth, compact_csv(_DEPTH, _depth_rows(result, shown)).encode())
     _print_trades(result, terms, form, len(rows))
     _report(result, rows, validators)
 

@@ -117,6 +117,7 @@ def import_files(
               p2pledger import blotter.xlsx --party broker-1 --dry-run --mapping blotter.toml
               p2pledger import corrected.xlsx --correct
     """
+    from p2pledger.engine.storage.files import write_new_outputs
     from p2pledger.services import importing
 
     if template or sample:
@@ -173,8 +174,7 @@ def import_files(
     has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
     if draft:
         text = importing.draft_mapping(report, format)
-        with draft.open("x", encoding="utf-8") as file:
-            file.write(text)
+        write_new_outputs({draft: text.encode()})
         step = 'replace each "?" in it' if '"?"' in text else "set what applies in it"
         if "# proposed" in text:
             step += ', check the lines marked "proposed"'

@@ -24,6 +24,7 @@ from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.directory import CARD_FILE, CONFIG_COPY_FILE, UNFINISHED_FILE, is_cluster, is_institution
+from p2pledger.client.access.empty_directory import build_directory
 from p2pledger.client.access.empty_directory import populate_empty_directory as populate_empty_directory
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.network_file import NetworkFile
@@ -108,33 +109,33 @@ class Institution:
             folder, card.name, *host_and_port(listen or card.address or _DEFAULT_LISTEN_ADDRESS), **settings
         )
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
-        with populate_empty_directory(directory, [member_key]):
+        with build_directory(directory, [member_key]) as built:
             if (member_token := member_token or token) and card.is_member and not member_key:
                 member = KeyFile(card.name, member_token.generate_for(card.name, "member"))
                 card = replace(card, member_key=member.keypair.public_key.hex())
             if token is not None and card.has_node:
                 node = token.generate_for(card.name, "node")
                 card = replace(card, node_key=node.public_key.hex())
-            made = cls(directory, card)
+            made, final = cls(built, card), cls(directory, card)
             made.member_key_file.parent.mkdir(mode=0o700)
             if member_key:
                 made.import_member_key(member_key)
             elif card.is_member:
-                member.save(made.member_key_file, passphrase_for_new_key(made.member_key_file) if encrypt else None)
+                member.save(made.member_key_file, passphrase_for_new_key(final.member_key_file) if encrypt else None)
             if card.has_node:
-                folder.mkdir(mode=0o700, parents=True)
+                (folder := made.node_folder).mkdir(mode=0o700, parents=True)
                 sync_directory(folder.parent)
                 if encrypt or node.is_external:
                     KeyFile(card.name, node).save(
-                        folder / KEY_FILE, passphrase_for_new_key(folder / KEY_FILE) if encrypt else None
+                        folder / KEY_FILE, passphrase_for_new_key(final.node_folder / KEY_FILE) if encrypt else None
                     )
                 else:
                     write_keypair(folder, node)
                 write_durably(folder / NEVER_VOTED_FILE, b"")
                 mark_original(folder)
-                made.save_config(config)
+                made.save_config(replace(config, directory=folder))
             made.save_card()
-        return made
+        return final
 
     @classmethod
     def load(cls, directory: Path) -> Institution:
@@ -142,17 +143,15 @@ class Institution:
         if not is_institution(directory):
             hint = "Name its directory with --directory, or make one with: p2pledger node init"
             if (directory / UNFINISHED_FILE).exists():
-                hint = "A 'node init' or 'node restore' has not finished here. If it was interrupted, repeat it"
+                hint = (
+                    "A 'node init' or 'node restore' has not finished here. If it was interrupted, repeat it, or move "
+                    "your own files to a new directory"
+                )
             elif is_cluster(directory):
                 hint = f"This is a local cluster. See its nodes with: p2pledger cluster ps --directory {directory}"
             raise BadConfiguration(
                 "there is no institution here", where=str(directory), hint=hint, code="no_institution"
             )
-        return cls.from_card_file(directory)
-
-    @classmethod
-    def from_card_file(cls, directory: Path) -> Institution:
-        """Like ``load``, but also for a directory that is still being written."""
         path = directory / CARD_FILE
         return cls(directory, parse_cards(read_toml(path, "card"), str(path))[0])
 

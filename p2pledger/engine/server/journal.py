@@ -10,6 +10,7 @@ import json
 import logging
 import logging.handlers
 import os
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -45,6 +46,17 @@ class _JsonLineFormatter(logging.Formatter):
 
 
 class _ReopeningFileHandler(logging.handlers.RotatingFileHandler):
+    _has_reported_loss = False
+
+    def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802
+        """Report once, without a traceback, that the disk refuses lines."""
+        if not isinstance(error := sys.exception(), OSError):
+            super().handleError(record)
+        elif not self._has_reported_loss and sys.stderr is not None:
+            self._has_reported_loss = True
+            with suppress(OSError, ValueError):
+                print(f"warning: {self.baseFilename} may lose lines: {error.strerror or error}", file=sys.stderr)
+
     def emit(self, record: logging.LogRecord) -> None:
         """Write a record, to a new file if another process has moved the old one away."""
         if self.stream is not None and not _is_same_file(self.stream.fileno(), self.baseFilename):

@@ -180,12 +180,7 @@ class Pruner:
         """Return the index's height, which the anchor must not pass: an index replays from a snapshot at or below
         it.
         """
-        if not self._config.index:
-            return final
-        try:
-            return self._application.indexed_height(self._config.directory, self._genesis.network_id)
-        except (StorageFailed, DamagedStore):
-            return 0
+        return _indexed_height(self._config, self._genesis, self._application) if self._config.index else final
 
     def rebuild_validator_proofs(self) -> None:
         """Replay an archive's blocks for missing validator-set proofs, which older releases did not record."""
@@ -214,6 +209,23 @@ class Pruner:
             batches = [scan_stored_batch(genesis, digest, store.batch(digest)) for digest in block.digests]
             state = self._application.execute(state, batches, header, spec).version
             self._pause()
+
+
+def _indexed_height(config: ServerConfig, genesis: Genesis, application: Application[Any]) -> int:
+    try:
+        return application.indexed_height(config.directory, genesis.network_id)
+    except (StorageFailed, DamagedStore):
+        return 0
+
+
+def lagging_index_height(directory: Path, first: int, final: int) -> int | None:
+    """Return the height of a node's index if it bars a snapshot from being the anchor, and otherwise None."""
+    config, genesis = load_config(directory), load_genesis(directory)
+    if not config.index:
+        return None
+    indexed = _indexed_height(config, genesis, application_or_default(None))
+    heights = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id).heights()
+    return indexed if any(max(first, indexed) < height < final for height in heights) else None
 
 
 def prune_directory(directory: Path, keep_blocks: int) -> int:

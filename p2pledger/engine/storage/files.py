@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterable
+import stat
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from io import BufferedIOBase, BytesIO
 from itertools import count
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from p2pledger.engine import system
+from p2pledger.engine.interruption import defer_interruption
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 
@@ -23,6 +25,10 @@ __all__ = ["remove_durably", "sync_directory", "write_durably"]
 
 VOTES_FILE: Final = "votes.db"
 """A node's database of votes. Clients need the name to mark a directory as the original."""
+_OUTPUT_MODE: Final = 0o666
+_DEVICE_FOLDERS: Final = (Path("/dev"), Path("/dev/fd"), Path("/proc/self/fd"))
+"""Their entries, such as /dev/stdout, may lead to a regular file that another process holds open."""
+_IRREPLACEABLE_ERRORS: Final = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.ENAMETOOLONG)
 
 
 def read_bounded(path: Path, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:
@@ -95,6 +101,45 @@ def write_durably(path: Path, data: bytes, *, mode: int = 0o644, fresh: bool = F
             written.unlink()
         raise
     sync_directory(path.parent)
+
+
+def write_output(path: Path, data: bytes) -> None:
+    """Write a file that the user has named. An interruption leaves the old file or the new one, never a part.
+
+    Links are followed, and a replaced file keeps its mode. A pipe, a device, or a file whose folder refuses the
+    replacement is written in place.
+    """
+    is_stream = path.absolute().parent in _DEVICE_FOLDERS or (path.exists() and not path.is_file())
+    if not is_stream and (not path.exists() or os.access(path, os.W_OK)):
+        try:
+            old_mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else None
+            write_durably(Path(os.path.realpath(path)), data, mode=_OUTPUT_MODE if old_mode is None else old_mode)
+            if old_mode is not None:
+                with suppress(OSError):
+                    path.chmod(old_mode)  # The umask may have narrowed it.
+            return
+        except OSError as error:
+            if error.errno not in _IRREPLACEABLE_ERRORS:
+                error.filename = str(path)
+                raise
+    path.write_bytes(data)
+
+
+def write_new_outputs(files: Mapping[Path, bytes]) -> None:
+    """Create these files atomically, and remove them all after an error or an interruption. None may exist."""
+    written = []
+    try:
+        for path, data in files.items():
+            with defer_interruption():
+                write_durably(path, data, mode=_OUTPUT_MODE, fresh=True)
+                written.append(path)
+    except BaseException as error:
+        if isinstance(error, OSError):
+            error.filename = str(path)
+        with defer_interruption():
+            for path in written:
+                path.unlink(missing_ok=True)
+        raise
 
 
 def set_aside(directory: Path, names: Iterable[str]) -> Path:

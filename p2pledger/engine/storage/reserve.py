@@ -18,15 +18,20 @@ from typing import Final
 from p2pledger.engine import system
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.engine.storage.scratch import total_bytes
 
 RESERVE_FILE: Final = "reserve"
 RESERVE_BYTES: Final = 64 * 2**20
 """Twice the room for a crashed node's record log, both write-ahead logs, and the kept batches of a batch file."""
+_STAT_BLOCK_BYTES: Final = 512
 
 
 def reserved_bytes(directory: Path) -> int:
-    return total_bytes([directory / RESERVE_FILE])
+    """Return the disk space that the reserve holds. A copy may have made it a sparse file, which holds none."""
+    try:
+        status = (directory / RESERVE_FILE).stat()
+    except FileNotFoundError:
+        return 0
+    return min(status.st_size, status.st_blocks * _STAT_BLOCK_BYTES)
 
 
 def is_disk_short(directory: Path) -> bool:
@@ -79,6 +84,8 @@ def _fair_size_bytes(directory: Path) -> int:
 def _resize(directory: Path, size_bytes: int) -> None:
     """Resize the reserve as far as the disk allows. A node runs without one, too."""
     with suppress(OSError), open(os.open(directory / RESERVE_FILE, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
+        if reserved_bytes(directory) < os.fstat(file.fileno()).st_size:
+            file.truncate(0)  # Its holes may be anywhere.
         if size_bytes > reserved_bytes(directory):
             system.allocate_file(file.fileno(), size_bytes)
         else:

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 from typing import NoReturn
 
+from p2pledger.engine.interruption import discard_stalled_output
 from p2pledger.engine.interruption import interrupt_on_sigterm as interrupt_on_sigterm
 
 
@@ -13,7 +14,7 @@ def run_script(main: Callable[[], int | None]) -> NoReturn:
     """Run a benchmark script, and exit with its code, or with 130 after an interruption."""
     code: int | None = 130
     try:
-        with interrupt_on_sigterm():
+        with interrupt_on_sigterm(discard_stalled_output):
             code = main()
     except* KeyboardInterrupt:
         print("interrupted", file=sys.stderr)

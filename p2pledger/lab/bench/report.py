@@ -14,6 +14,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
+from p2pledger.engine.storage.files import write_output
 from p2pledger.lab.bench.headings import TEXTS, figure_text, heading, interval_text, telling_columns
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.plots import Line, bars, plot
@@ -76,7 +77,7 @@ def write_report(results: Results) -> Path:
         raise InvalidInput(
             "the page cannot be built from these runs", where=str(results.folder), why=repr(error), code="no_results"
         ) from error
-    path.write_text(text, encoding="utf-8")
+    write_output(path, text.encode())
     return path
 
 

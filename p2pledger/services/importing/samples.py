@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, timedelta
+from io import BytesIO
 from pathlib import Path
 from random import Random
 from typing import Final
 
+from p2pledger.engine.storage.files import write_new_outputs
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.names import is_valid_isin
@@ -111,10 +113,14 @@ def _write(path: Path, tables: Mapping[str, Iterable[Sequence[object]]]) -> None
         _write_workbook(path, tables)
         return
     path.mkdir(parents=True, exist_ok=True)
-    for table, rows in tables.items():
-        with (path / f"{table}.csv").open("x", encoding="utf-8", newline="") as file:
-            cells = ([str(cell) if isinstance(cell, date) else cell for cell in row] for row in rows)
-            file.writelines(csv_lines([column.name for column in TABLES[table]], cells))
+    write_new_outputs({path / f"{table}.csv": _encode_csv(table, rows) for table, rows in tables.items()})
+
+
+def _encode_csv(table: str, rows: Iterable[Sequence[object]]) -> bytes:
+    cells = ([str(cell) if isinstance(cell, date) else cell for cell in row] for row in rows)
+    with BytesIO() as file:
+        file.writelines(line.encode() for line in csv_lines([column.name for column in TABLES[table]], cells))
+        return file.getvalue()
 
 
 def _write_workbook(path: Path, tables: Mapping[str, Iterable[Sequence[object]]]) -> None:
@@ -122,7 +128,7 @@ def _write_workbook(path: Path, tables: Mapping[str, Iterable[Sequence[object]]]
     from openpyxl import Workbook
     from openpyxl.utils import get_column_letter
 
-    with path.open("xb") as file:
+    with BytesIO() as file:
         book = Workbook(write_only=True)
         for table, rows in tables.items():
             sheet = book.create_sheet(table)
@@ -135,3 +141,4 @@ def _write_workbook(path: Path, tables: Mapping[str, Iterable[Sequence[object]]]
             for row in rows:
                 sheet.append([None if cell == "" else cell for cell in row])
         book.save(file)
+        write_new_outputs({path: file.getvalue()})

@@ -21,7 +21,7 @@ from hashlib import md5
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from p2pledger.engine.storage.files import read_bounded, read_stream, write_durably
+from p2pledger.engine.storage.files import read_bounded, read_stream, write_durably, write_new_outputs
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.primitives.text.display import escape_invisible
@@ -370,7 +370,6 @@ def write_files(files: Mapping[str, bytes], path: Path) -> None:
                     archive.writestr(name, data)
             return write_durably(path, buffer.getvalue())
         path.mkdir(parents=True, exist_ok=True)
-        for name, data in files.items():
-            write_durably(path / name, data)
+        write_new_outputs({path / name: data for name, data in files.items()})
     except OSError as error:
         raise InvalidInput(f"{path} cannot be written", why=error.strerror or "", code="file_system") from None

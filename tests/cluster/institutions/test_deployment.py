@@ -14,7 +14,7 @@ import pytest
 from p2pledger import sync
 from p2pledger.engine.directory.contacts import host_and_port
 from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, issue_cash, ok, pay
-from tests.cluster.institutions.own_disk import own_disk
+from tests.cluster.institutions.own_disk import PROGRAM, own_disk
 from tests.cluster.institutions.units import get
 from tests.polling import wait_until
 
@@ -149,3 +149,34 @@ def test_a_pruning_node_frees_a_full_disk_at_its_start_and_keeps_its_reserve(mar
         assert market.nodes["A"].wait(PATIENCE_S)  # These few blocks free too little for it to run.
         assert disk.ledger("node", "storage", "show")["nodes"][0]["first_height"] > 1
         assert int(disk.shell("du -m disk/nodes/A/reserve").split()[0]) == 64
+
+
+def make_snapshots(market):
+    market.init("A", *KEEPER)
+    market.found(["A"])
+    market.set("A", snapshot_every=4)
+    market.start("A")
+    market.healthy("A")
+    issue_cash(market)
+    for _ in range(4):
+        market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
+    market.stop("A")
+
+
+def test_the_reserve_of_a_moved_node_still_lets_it_prune(market):
+    make_snapshots(market)
+    with own_disk(market.home / "disk", 200) as disk:
+        disk.shell(f"cp -a --sparse=always A/. disk && {PROGRAM} node moved -d disk")
+        disk.start_unit(market, "A")
+        wait_until(lambda: "voting" in market.said("A"))
+        market.stop("A")
+        disk.fill()
+        assert disk.ledger("node", "storage", "prune", "A", "--keep", 2)["blocks"]
+
+
+def test_pruning_names_the_index_that_holds_it_back(market):
+    make_snapshots(market)
+    market.set("A", index=True)  # Like an index that has ended, or has not caught up.
+    done = market.tried("A", "node", "storage", "prune", "A", "--keep", 2)
+    assert "0 blocks pruned" in done.data
+    assert "the index has only reached height 0" in done.talk

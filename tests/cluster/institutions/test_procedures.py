@@ -2,13 +2,16 @@
 
 import json
 import shutil
+import signal
 import socket
 import subprocess
+import sys
 import zipfile
+from pathlib import Path
 
 import pytest
 
-from p2pledger.client.access.empty_directory import populate_empty_directory
+from p2pledger.client.access.empty_directory import build_directory, populate_empty_directory
 from p2pledger.client.access.institution import Institution
 from p2pledger.engine.directory.contacts import host_and_port
 from tests.cluster.institutions.market import KEEPER, p2pledger
@@ -89,21 +92,6 @@ def test_a_failed_start_of_the_unit_does_not_block_a_restore(market, listen):
     assert (new / ".node").resolve() == market.folder("new")
 
 
-def test_a_repeated_restore_deletes_only_the_remains_of_a_killed_one(market, listen):
-    new = market.home / "new"
-    with populate_empty_directory(new):
-        assert restore(market)["code"] == "directory_in_use"
-    shutil.copytree(market.home / "A", new, dirs_exist_ok=True)
-    assert restore(market)["code"] == "foreign_directory"
-    (new / ".unfinished").touch()
-    assert "repeat it" in market.tried("new", "node", "run").talk
-    assert restore(market, "--member-key", new / "keys/A.json")["code"] == "foreign_directory"
-    (new / "notes.txt").touch()
-    assert (restore(market)["why"], (new / "keys/A.json").exists()) == ("found notes.txt", True)
-    (new / "notes.txt").unlink()
-    assert restore(market)["name"] == "A"
-
-
 def test_a_drill_reports_the_age_and_opens_no_connection(market, listen, monkeypatch):
     with zipfile.ZipFile(market.home / "a.backup") as new, zipfile.ZipFile(market.home / "old.backup", "w") as old:
         manifest = json.loads(new.read("backup.json"))
@@ -129,3 +117,80 @@ def test_a_drill_fails_for_a_wrong_key_another_institution_or_a_damaged_file(mar
     backup.write_bytes(backup.read_bytes().replace(b"listen_port", b"listen_pork"))
     assert market.tried("A", "node", "drill", backup, "--json").values["code"] == "bad_backup"
     assert not list(market.home.glob(".*"))
+
+
+def test_a_restore_refuses_a_directory_that_is_in_use_or_has_files(market, listen):
+    with build_directory(new := market.home / "new"):
+        assert restore(market)["code"] == "directory_in_use"
+    shutil.copytree(market.home / "A", new, dirs_exist_ok=True)
+    assert restore(market)["code"] == "foreign_directory"
+    (new / ".unfinished").touch()
+    assert "repeat it" in market.tried("new", "node", "run").talk
+    assert restore(market)["code"] == "foreign_directory"
+    assert (new / "keys/A.json").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("file", ["a.backup", "mistyped.backup"])
+def test_a_repeated_restore_keeps_a_member_key_that_the_operator_has_put_there(market, listen, file):
+    (new := market.home / "new").mkdir()
+    words = ["node", "restore", "a.backup", "-d", str(new)]
+    killed = subprocess.run(
+        [sys.executable, Path(__file__).with_name("interrupter.py")],
+        input=json.dumps([words, str(market.home), signal.SIGKILL, 1]),
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert json.loads(killed.stdout)[0] == -signal.SIGKILL
+    for name in "keys", "card.toml", "config-copy.json", "network.json", "genesis.bin":
+        (market.home / "A" / name).rename(new / name)
+    assert "repeat it" in market.tried("new", "node", "recover").talk
+    assert market.tried("new", "node", "restore", market.home / file).code
+    assert (new / "keys/A.json").exists()
+
+
+@pytest.mark.parametrize("change", ["keys/A.json", "keys/B.json", "notes.txt"])
+def test_files_that_a_killed_restore_has_moved_are_deleted_only_if_unchanged(market, listen, monkeypatch, change):
+    new, key = market.home / "new", market.home / "A/keys/A.json"
+    with monkeypatch.context() as patch:  # Like a kill just before the last step.
+        patch.setattr(Path, "unlink", lambda path, missing_ok=False: None)
+        restore(market, "--member-key", key)
+    assert restore(market, "--member-key", new / "keys/A.json")["code"] == "foreign_directory"
+    assert market.tried("new", "node", "restore", market.home / "mistyped.backup").code
+    files = set(new.rglob("*"))
+    assert {new / ".unfinished", new / "keys/A.json"} <= files
+    shutil.copy2(key, new / change)
+    assert restore(market)["why"] == f"found {Path(change).parts[0]}"
+    assert set(new.rglob("*")) == files | {new / change}
+    (new / change).unlink()
+    assert restore(market)["name"] == "A"
+
+
+def test_the_released_helper_empties_its_directory_after_an_error(tmp_path):
+    def fail():
+        with populate_empty_directory(tmp_path):
+            (tmp_path / "keys").mkdir()
+            raise KeyError
+
+    with pytest.raises(KeyError):
+        fail()
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_drill_refuses_a_named_directory_that_holds_no_institution(market, listen):
+    done = market.tried("mistyped", "node", "drill", market.home / "a.backup", "--json")
+    assert done.values["code"] == "no_institution"
+
+
+def test_a_wrong_member_key_does_not_block_the_right_one(market, listen):
+    def recover(key):
+        return market.tried("A", "node", "recover", "--json", "--member-key", key).values["code"]
+
+    market.at("other", "node", "init", "A", "--address", market.address(), *KEEPER)
+    wrong, right = market.home / "other/keys/A.json", (market.home / "A/keys").rename(market.home / "safe") / "A.json"
+    shutil.rmtree(market.home / "A/nodes")
+    assert (recover(wrong), (market.home / "A/keys").exists()) == ("no_key", False)
+    assert recover(right) == "no_quorum"  # It is the only validator.
+    done = market.tried("new", "node", "restore", market.home / "a.backup", "--member-key", wrong)
+    assert (done.code, "is not the member key that the backup names" in done.talk) == (0, True)

@@ -172,6 +172,7 @@ def test_a_usable_key_is_not_retired_without_a_quorum_of_the_others(market):
     old = node_key(market, "B")
     refusal = recover(market, "B", "--retire-key", "--timeout", 2)
     assert (refusal["code"], node_key(market, "B")) == ("no_quorum", old)
+    assert recover(market, "B", "--timeout", 1)["code"] == "vote_log_intact"
     market.start("B")
     assert market.healthy("B")["state"] == "voting"
 
@@ -221,6 +222,9 @@ def test_earlier_rules_need_a_vote(market, monkeypatch):
 
     monkeypatch.setattr(market, "draft", draft_under_version_7)
     start(market, "ABCD", "--set", "epoch_blocks=8")
+    market.stop("D")
+    old, refusal = node_key(market, "D"), recover(market, "D", "--retire-key")
+    assert (refusal["code"], "rules version 8" in refusal["why"], node_key(market, "D")) == ("vote_needed", True, old)
     lose(market, "D")
     assert recover(market, "D")["code"] == "vote_needed"
     vote_in(market, "D", "ABC")
@@ -239,6 +243,9 @@ def test_a_member_with_two_key_holders_can_request_approval_of_the_printed_opera
             (await client.transact([SetPolicy(account, policy)], account, [own])).check()
 
     trio.run(set_policy)
+    market.stop("D")
+    old = node_key(market, "D")
+    assert (recover(market, "D", "--retire-key")["code"], node_key(market, "D")) == ("no_key", old)
     lose(market, "D")
     refusal = recover(market, "D")
     assert refusal["code"] == "no_key"
@@ -294,3 +301,29 @@ def test_a_sole_validator_follows_the_printed_restart(market, monkeypatch):
     assert market.healthy("new")["state"] == "voting"
     assert market.at("new", "proof", "light", "header")["epoch"] > 1  # Before any business after the restart.
     market.at("new", "market", "redeem", "--asset", CASH, "--source", "A", "--amount", 100)
+
+
+def test_a_repeated_retire_key_does_not_cost_a_voting_validator_its_seat(market):
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    market.stop("D")
+    seated = recover(market, "D", "--retire-key")["node_key"]
+    market.start("D")
+    assert market.healthy("D")["state"] == "voting"
+    pay(market, "A", "A", "D", 1)
+    wait_until(lambda: market.tried("D", "tx", "transfer", "D", "A", CASH, 1).code == 0)
+    market.stop("D")
+    refusal = recover(market, "D", "--retire-key")  # "If it is interrupted, repeat it."
+    assert (refusal["code"], "24 hours" in refusal["why"]) == ("vote_needed", True)
+    assert node_key(market, "D") == seated
+
+
+def test_the_advice_for_a_copied_directory_does_not_take_the_seat_of_a_live_validator(market):
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    market.stop("D")
+    shutil.copytree(market.home / "D", market.home / "trial")  # Another tool's backup, restored as a test.
+    market.start("D")
+    assert market.healthy("D")["state"] == "voting"
+    refusal = recover(market, "trial", "--address", market.address())
+    assert refusal["code"] == "seat_in_use", refusal["hint"]
+    market.stop("D")
+    assert recover(market, "trial", "--address", market.address())["code"] == "vote_log_intact"

@@ -1,10 +1,14 @@
 """The log of a node: lines that programs read and people understand."""
 
 import json
+import sys
 from datetime import datetime
 from pathlib import Path
 
+import pytest
+
 from p2pledger.engine.server.journal import Journal
+from tests.cluster.institutions.own_disk import own_disk
 
 
 def lines_of(path: Path) -> list[dict[str, object]]:
@@ -39,3 +43,15 @@ def test_a_crash_keeps_its_traceback(tmp_path: Path) -> None:
     [line] = lines_of(tmp_path / "node.log")
     assert line["event"] == "crashed"
     assert "by nothing" in str(line["traceback"])
+
+
+@pytest.mark.slow
+def test_a_full_disk_is_reported_once_and_without_a_traceback(tmp_path: Path) -> None:
+    script = (
+        "from pathlib import Path; from p2pledger.engine.server.journal import Journal; "
+        "journal = Journal(Path('disk/node.log'), level='info'); [journal.write('info', 'closed') for _ in range(3)]"
+    )
+    with own_disk(tmp_path / "disk", 1) as disk:
+        disk.fill()
+        [line] = disk.tried(f'{sys.executable} -c "{script}"').talk.splitlines()
+    assert line.endswith("node.log may lose lines: No space left on device")

@@ -12,6 +12,7 @@ from typing import Any
 
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.storage.files import write_output
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.predict.trial import Silent
 from p2pledger.lab.bench.progress import Progress
@@ -95,7 +96,7 @@ def size_network(
         save()
         write_report(results)
         if "<svg" in (figure := load_plot(results)):
-            (folder / "latency.svg").write_text(standalone_svg(figure), encoding="utf-8")
+            write_output(folder / "latency.svg", standalone_svg(figure).encode())
     return results
 
 

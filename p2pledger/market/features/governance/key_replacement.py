@@ -2,6 +2,8 @@
 
 The change is an ordinary validator set for the first epoch that is not fixed yet. So the two keys never count in one
 epoch, and the new key needs no record of the old one's votes.
+
+``node recover`` runs the public checks of this module before it gives up a usable key.
 """
 
 from __future__ import annotations
@@ -46,32 +48,47 @@ class ReplaceNodeKeyRule:
         if place.spec.engine != "simplex":
             raise Refused(Reason.WRONG_ENGINE, "only simplex replaces node keys")
         require_member(books, operation.by)
-        last = books.row(LastReplacementRow, LastReplacementRow.key(operation.by))
-        if last is not None and place.time_ms < last.time_ms + _MIN_INTERVAL_MS:
-            raise Refused(Reason.BAD_SEATS, "one replacement in 24 hours")
+        require_interval(books.row(LastReplacementRow, LastReplacementRow.key(operation.by)), place.time_ms)
 
         present = books.validators_in_force(place.spec.epoch_of(place.height))
         planned = books.validators_in_force(present.epoch + EPOCHS_AHEAD)
-        if books.has_evidence_against(operation.old_key):
-            raise Refused(Reason.BAD_SEATS, "there is evidence against the old key")
-        _require_own_seat(present, operation)
-        old = _require_own_seat(planned, operation)
+        has_evidence = books.has_evidence_against(operation.old_key)
+        old = require_lasting_seat(present, planned, operation.by, operation.old_key, has_evidence=has_evidence)
         _require_new_key(books, operation, place)
+        require_serving_quorum(present, planned, old)
 
         others = [seat for seat in planned.members if seat != old]
-        serving_weight = sum(seat.weight for seat in others if present.signer_index(seat.key) is not None)
-        if serving_weight < planned.quorum:
-            raise Refused(Reason.LOCKS_OUT, "the chain would stop without the new keys")
-
         new = Validator(operation.new_key, old.weight, old.name)
         write_seats(books, planned.epoch, tuple(sorted([*others, new])))
         books.put(ReplacedKeyRow, ReplacedKeyRow.key(old.key), ReplacedKeyRow(new.key, planned.epoch))
         books.put(LastReplacementRow, LastReplacementRow.key(operation.by), LastReplacementRow(place.time_ms))
 
 
-def _require_own_seat(validators: Validators, operation: ReplaceNodeKey) -> Validator:
+def require_interval(last: LastReplacementRow | None, time_ms: int) -> None:
+    if last is not None and time_ms < last.time_ms + _MIN_INTERVAL_MS:
+        raise Refused(Reason.BAD_SEATS, "one replacement in 24 hours")
+
+
+def require_lasting_seat(
+    present: Validators, planned: Validators, member: bytes, key: bytes, *, has_evidence: bool
+) -> Validator:
+    """Return the planned seat of a member's key, which must serve now and have no evidence against it."""
+    if has_evidence:
+        raise Refused(Reason.BAD_SEATS, "there is evidence against the old key")
+    _require_own_seat(present, member, key)
+    return _require_own_seat(planned, member, key)
+
+
+def require_serving_quorum(present: Validators, planned: Validators, old: Validator) -> None:
+    """Refuse unless the other planned keys that already serve form a quorum."""
+    serving = [seat for seat in planned.members if seat != old and present.signer_index(seat.key) is not None]
+    if sum(seat.weight for seat in serving) < planned.quorum:
+        raise Refused(Reason.LOCKS_OUT, "the chain would stop without the new keys")
+
+
+def _require_own_seat(validators: Validators, member: bytes, key: bytes) -> Validator:
     for seat in validators.members:
-        if seat.key == operation.old_key and genesis_account_id(seat.name) == operation.by:
+        if seat.key == key and genesis_account_id(seat.name) == member:
             return seat
     raise Refused(Reason.NOT_A_VOTER, "the old key has no lasting seat of this member")
 
