@@ -2,19 +2,23 @@
 
     step                                                   is skipped if
     1. check the member key, the settings and the ports
-    2. recreate the node's folder                          it has its configuration and genesis
-    3. check that the others can and may seat a new key    the old key is of no use any more
-    4. give the node a new key                             its vote log is empty, and is not a copy
-    5. store the validators' addresses
-    6. check that the seated key is silent                 the operator retires it, or the ledger has the new key
-    7. submit ``ReplaceNodeKey``                           the ledger has the new key
+    2. check that the seated key is silent                 the ledger has the new key. With ``--retire-key``, a key
+                                                           that is at work needs a quorum of the others instead
+    3. recreate the node's folder                          it has its configuration and genesis
+    4. check that the others can and may seat a new key    the old key is of no use any more
+    5. give the node a new key                             its vote log is empty, and is not a copy
+    6. store the validators' addresses
+    7. check the silence again                             the operator retires the key, or the ledger has the new one
+    8. submit ``ReplaceNodeKey``                           the ledger has the new key
 
-Steps 4 and 7 cannot be undone, so each comes after the checks of everything that it relies on.
+Steps 5 and 8 cannot be undone, so each comes after the checks of everything that it relies on. Step 2 passes if nobody
+answers, because a restart of the network also needs the new key.
 
 No file records the progress, so a second run continues an interrupted one.
 
-A disk that was rolled back looks intact, so no local check can show that a vote log is whole. Recovery therefore only
-succeeds for a key whose seat has not begun on the ledger. Such a key cannot have voted.
+A disk that was rolled back looks intact, so no local check can show that a vote log is whole. A key whose seat has not
+begun cannot have voted. Once it has begun, an empty vote log is accepted only if the key is silent and no searched
+block shows a vote of it, and never with ``--retire-key``, which is the operator's command after a rollback.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ from p2pledger.cluster.admitting import write_admission
 from p2pledger.cluster.backups import rekey
 from p2pledger.cluster.recovery_settings import SettingOptions, recovered_config, require_ports
 from p2pledger.cluster.rules import read_standing
-from p2pledger.cluster.seat_activity import hears, poll_validators
+from p2pledger.cluster.seat_activity import hears, poll_validators, unused_seat_height
 from p2pledger.cluster.validator_sets import sets_of
 from p2pledger.engine.directory.config import (
     CONFIG_FILE,
@@ -84,8 +88,8 @@ from p2pledger.primitives.policies import Policy
 _POLL_INTERVAL_S: Final = 0.5
 _SILENCE_S: Final = 25.0
 """How long the others may still count a validator as heard after its machine has lost power."""
-_ADVICE_TIMEOUT_S: Final = 10.0
-"""How long a refusal waits for the other validators, only to give the right advice."""
+_FIRST_CHECK_TIMEOUT_S: Final = 10.0
+"""How long the first check of the seat waits for the other validators."""
 _KEEPS_KEY_HINT: Final = (
     "The node keeps its key, and 'p2pledger node run' starts it. To give up the key all the same, as after a theft or "
     "a rollback, run 'p2pledger node rekey --yes' and repeat this. The new key then needs {}"
@@ -118,13 +122,13 @@ def prepare_node(
     options: SettingOptions = _NO_OPTIONS,
     member_key: Path | None = None,
     before_retiring: Callable[[Institution], None] = lambda institution: None,
-    before_advising: Callable[[Institution], None] = lambda institution: None,
+    before_writing: Callable[[Institution], None] = lambda institution: None,
 ) -> Institution:
     """Give a stopped validator a folder and an unused key, unless it has them.
 
-    Raises InvalidInput ``vote_log_intact`` if the old key may still be usable, unless ``retires_key``;
-    ``before_advising`` can raise a more exact error first. Before such a key is retired, ``before_retiring`` can still
-    refuse. ``member_key`` is copied if the directory has none.
+    Raises InvalidInput ``vote_log_intact`` if the old key may still be usable, unless ``retires_key``. Before such a
+    key is retired, ``before_retiring`` can still refuse, as ``before_writing`` can before any setting is stored.
+    ``member_key`` is copied if the directory has none.
     """
     institution = Institution.load(directory)
     genesis = load_genesis(directory)
@@ -138,6 +142,7 @@ def prepare_node(
         with institution.lock_node_directory():  # A running node would also explain its ports.
             pass
     trio.run(require_ports, config)
+    before_writing(institution)
     found = {path.name for path in institution.node_folder.glob("*")}
     if GENESIS_FILE not in found or found.isdisjoint({KEY_FILE, CHAIN_FILE}):  # A killed run may have left a part.
         config = _recreate_folder(institution, config)
@@ -149,7 +154,6 @@ def prepare_node(
     log = _inspect_vote_log(institution)
     if log is _VoteLog.POSSIBLY_WHOLE:
         if not retires_key:
-            before_advising(institution)
             raise _intact_error("its vote log may be whole", "repeat this with --retire-key")
         before_retiring(institution)
     institution = replace(institution, card=card)
@@ -231,6 +235,50 @@ def is_sole_validator(institution: Institution) -> bool:
     return all(contact.name == institution.card.name for contact in institution.contacts())
 
 
+async def check_seat(
+    institution: Institution, report: Callable[[str], None], timeout_s: float, *, retires_key: bool = False
+) -> None:
+    """Check that the seat is not at work elsewhere, as it is if these files are a copy. It writes nothing.
+
+    Raises InvalidInput ``seat_in_use``. With ``retires_key`` such a seat may be taken, but P2PLedgerError ``no_quorum``
+    is raised if the network would halt without it.
+    """
+    key = bytes.fromhex(institution.card.node_key)
+
+    async def is_at_work(client: Client, remote: RemoteNetwork) -> bool:
+        _, _, sets, _ = await sets_of(client, client.genesis)
+        if sets[0][1].signer_index(key) is None and sets[-1][1].signer_index(key) is not None:
+            return False  # An earlier run has moved the seat.
+        member_key = remote.consortium.keypair(institution.card.name)
+        contacts = await _fetch_contacts(client, institution)
+        try:
+            await _require_silence(institution, member_key, contacts, [validators for _, validators in sets])
+        except (_StillHeard, InvalidInput):
+            if not retires_key:
+                raise
+            return True
+        return False
+
+    if is_sole_validator(institution):
+        return
+    try:
+        if not await _retry_while_heard(institution, is_at_work, report, min(timeout_s, _FIRST_CHECK_TIMEOUT_S)):
+            return
+    except P2PLedgerError as error:
+        if error.code != "no_quorum":
+            raise
+        report(f"it is unknown whether the seated key votes elsewhere: {error.why}")
+        return
+    try:
+        await _with_other_validators(institution, partial(_require_quorum, institution=institution), report, timeout_s)
+    except P2PLedgerError as error:
+        if error.code == "no_quorum":
+            error.hint = (
+                "The seated key is at work, and the network would halt without it. Repeat this when they are back"
+            )
+        raise
+
+
 async def require_replaceable_key(institution: Institution, report: Callable[[str], None], timeout_s: float) -> None:
     """Check that a new key would get the seat at once, before a usable key is given up.
 
@@ -238,12 +286,7 @@ async def require_replaceable_key(institution: Institution, report: Callable[[st
     """
 
     async def check(client: Client, remote: RemoteNetwork) -> None:
-        _, _, [(_, present), *_], _ = await sets_of(client, client.genesis)
-        others = {seat.key: seat.weight for seat in present.members if seat.name != institution.card.name}
-        member_key = remote.consortium.keypair(institution.card.name)
-        answers = await poll_validators(institution, member_key, await _fetch_contacts(client, institution), others)
-        if (weight := sum(others[key] for key in answers)) < present.quorum:
-            raise CannotConnect("too few of them answer", why=f"their weight is {weight}, of {present.quorum} needed")
+        await _require_quorum(client, remote, institution)
         if obstacle := await _find_obstacle(client, institution.card.name):
             hint = _KEEPS_KEY_HINT.format("a vote")
             raise P2PLedgerError("a new node key would need a vote", why=obstacle, hint=hint, code="vote_needed")
@@ -258,6 +301,16 @@ async def require_replaceable_key(institution: Institution, report: Callable[[st
                 "need a restart of the network, first run 'p2pledger node rekey --yes'"
             )
         raise
+
+
+async def _require_quorum(client: Client, remote: RemoteNetwork, institution: Institution) -> None:
+    """Raise CannotConnect unless the other validators that answer form a quorum."""
+    _, _, [(_, present), *_], _ = await sets_of(client, client.genesis)
+    others = {seat.key: seat.weight for seat in present.members if seat.name != institution.card.name}
+    member_key = remote.consortium.keypair(institution.card.name)
+    answers = await poll_validators(institution, member_key, await _fetch_contacts(client, institution), others)
+    if (weight := sum(others[key] for key in answers)) < present.quorum:
+        raise CannotConnect("too few of them answer", why=f"their weight is {weight}, of {present.quorum} needed")
 
 
 async def _find_obstacle(client: Client, name: str) -> str:
@@ -296,26 +349,6 @@ async def _require_signers(client: Client, remote: RemoteNetwork, name: str, hin
     if not policy.satisfied_by([keypair.public_key for keypair in keypairs]):
         raise InvalidInput(f"the keys here do not suffice to sign for {name}", hint=hint, code="no_key")
     return keypairs
-
-
-async def require_silent_seat(institution: Institution, report: Callable[[str], None], timeout_s: float) -> None:
-    """Raise InvalidInput ``seat_in_use`` while the seated key is at work, as it is if this directory is a copy.
-
-    It passes if the other validators cannot be reached, since ``require_replaceable_key`` then protects the seat.
-    """
-
-    async def check(client: Client, remote: RemoteNetwork) -> None:
-        _, _, sets, _ = await sets_of(client, client.genesis)
-        member_key = remote.consortium.keypair(institution.card.name)
-        contacts = await _fetch_contacts(client, institution)
-        await _require_silence(institution, member_key, contacts, [validators for _, validators in sets])
-
-    try:
-        await _retry_while_heard(institution, check, report, min(timeout_s, _ADVICE_TIMEOUT_S))
-    except P2PLedgerError as error:
-        if error.code != "no_quorum":
-            raise
-        report(f"it is unknown whether the seated key votes elsewhere: {error.why}")
 
 
 async def claim_seat(
@@ -378,9 +411,17 @@ async def _with_other_validators(
 async def _claim_through(client: Client, remote: RemoteNetwork, institution: Institution, retires_key: bool) -> int:
     key = bytes.fromhex(institution.card.node_key)
     height, _, sets, _ = await sets_of(client, client.genesis)
-    _require_not_serving(institution, sets[0][1])
     contacts, known_sets = await _fetch_contacts(client, institution), [validators for _, validators in sets]
     _store_contacts(institution, contacts, height, known_sets)
+    if sets[0][1].signer_index(key) is not None:  # The seat has begun since an earlier run.
+        if retires_key:
+            raise _serving_error("its key already has the seat, and --retire-key resumes no such key")
+        await _require_silence(institution, remote.consortium.keypair(institution.card.name), contacts, known_sets)
+        if (first_height := await unused_seat_height(client, key)) is None:
+            what, why = "this node's vote log may have been rolled back", "it is empty, but its key may have voted"
+            hint = "Run 'p2pledger node rekey --yes', and repeat this. Within 24 hours of a recovery, that needs a vote"
+            raise InvalidInput(what, why=why, hint=hint, code="vote_log_intact")
+        return first_height
     planned = sets[-1][1]
     if planned.signer_index(key) is None:
         if not retires_key:
@@ -452,7 +493,12 @@ def _store_contacts(institution: Institution, known: Contacts, height: int, sets
 
 def _require_not_serving(institution: Institution, validators: Validators) -> None:
     if validators.signer_index(bytes.fromhex(institution.card.node_key)) is not None:
-        raise _intact_error("its key already has the seat", "run 'p2pledger node rekey', and repeat this")
+        raise _serving_error("its key already has the seat")
+
+
+def _serving_error(why: str) -> InvalidInput:
+    remedy = "run 'p2pledger node rekey', and repeat this. Within 24 hours of a recovery, the new key needs a vote"
+    return _intact_error(why, remedy)
 
 
 def _intact_error(why: str, remedy: str) -> InvalidInput:

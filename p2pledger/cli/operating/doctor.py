@@ -31,7 +31,7 @@ def doctor(
     For a network on an older rules version it lists the missing corrections, and says how to upgrade.
     It warns when memory or disk would run out within 30 days, and when finished records never leave the state.
     It warns of a failed snapshot, a stopped export that holds back pruning, and an institution's stopped node.
-    It warns of retired node keys that are still on disk, and of a seat that is about to end.
+    It warns of retired node keys that are still on disk, a seat that is about to end, and a closed announced port.
     It fails for a safety or storage stop, for damaged blocks, and for a node that hangs, stalls or hears no quorum.
     It shows the peers' releases, and fails if a node's clock differs from theirs by more than max_drift_ms.
     It shows recent latencies and the slowest peers, and warns of a slow disk or signer and of skipped validators.

@@ -35,9 +35,10 @@ def drill(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Restore a backup into a temporary folder, verify it, and report its age. Exit code 1 if a check fails.
+    """Restore a backup into a temporary folder, verify it, and report its age.
 
-    It contacts no node, and leaves no file. The folder is beside the backup, or else in TMPDIR.
+    It contacts no node, and leaves no file. The folder is beside the backup, or else in TMPDIR. The exit code is 1 if
+    a check fails, and 3 if the file is too damaged to restore or the directory holds no institution.
 
     \b
     Example: p2pledger node drill alpha.backup --member-key Alpha.json -d alpha

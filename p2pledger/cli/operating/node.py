@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -11,7 +12,7 @@ import typer
 from p2pledger.cli.operating.genesis import assemble_network, write_new
 from p2pledger.cli.operating.keys import ModuleOption, TokenOption, token_of
 from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, InstitutionOption, JsonOption, MetricsOption
-from p2pledger.cli.output import command, emit, listing, say
+from p2pledger.cli.output import command, emit, listing, root_cause, say
 from p2pledger.cli.shared.risks import warn
 
 if TYPE_CHECKING:
@@ -250,7 +251,32 @@ def run(
         institution.copy_config()
     except OSError as error:
         warn(f"{directory / CONFIG_COPY_FILE} is out of date, and cannot be written: {error.strerror}")
-    run_in_foreground(replace(config, metrics=metrics or config.metrics), say, keeps_session_key=session_key)
+    try:
+        run_in_foreground(replace(config, metrics=metrics or config.metrics), say, keeps_session_key=session_key)
+    except BaseException as error:
+        _advise_pruning(root_cause(error), institution)
+        raise
+
+
+def _advise_pruning(error: BaseException, institution: Institution) -> None:
+    """If a full disk has stopped the node, raise that error with the remedy."""
+    import shlex
+
+    from p2pledger.engine.storage.errors import SnapshotFailed, StorageFailed
+    from p2pledger.engine.storage.reserve import is_disk_short
+    from p2pledger.primitives.errors import P2PLedgerError
+
+    if isinstance(error, OSError) and error.errno == errno.ENOSPC:
+        where, why = str(error.filename or ""), error.strerror or ""
+        error = P2PLedgerError("a file or directory cannot be used", where=where, why=why, code="file_system")
+    elif not (isinstance(error, StorageFailed | SnapshotFailed) and is_disk_short(institution.node_folder)):
+        return
+    words = shlex.join([institution.card.name, "--keep", "BLOCKS", "-d", str(institution.directory)])
+    error.hint = (
+        f"The disk is full, or nearly. Make room, or prune: p2pledger node storage prune {words} "
+        "(see 'p2pledger docs storage')"
+    )
+    raise error from None
 
 
 @app.command()

@@ -57,10 +57,10 @@ def recover(
     import trio
 
     from p2pledger.cluster.node_recovery import (
+        check_seat,
         claim_seat,
         prepare_node,
         require_replaceable_key,
-        require_silent_seat,
         restart_instructions,
     )
     from p2pledger.cluster.recovery_settings import SettingOptions
@@ -76,7 +76,7 @@ def recover(
         options=SettingOptions(address or None, listen or None, region, metrics, index, keep, from_snapshot or None),
         member_key=member_key,
         before_retiring=lambda stopped: trio.run(require_replaceable_key, stopped, say, timeout),
-        before_advising=lambda stopped: trio.run(require_silent_seat, stopped, say, timeout),
+        before_writing=lambda stopped: trio.run(partial(check_seat, retires_key=retire_key), stopped, say, timeout),
     )
     node.print_key_location(institution)
     try:

@@ -235,6 +235,14 @@ class Institution:
                 known.by_key[one.key] = known.by_key[one.key].with_trailing_dot_of(one)
         return list(known.by_key.values())
 
+    def fixed_addresses(self) -> Mapping[bytes, tuple[str, int]]:
+        """Return the peers' addresses that the node's settings prescribe, or their copy after a lost disk."""
+        if self.card.has_node:
+            for path in self.node_folder / CONFIG_FILE, self.directory / CONFIG_COPY_FILE:
+                if path.exists():
+                    return load_config(self.node_folder, path=path).peer_addresses
+        return {}
+
     def local_endpoint(self) -> Endpoint:
         """Return the address and key by which local clients reach the institution's node."""
         config = load_config(self.node_folder)

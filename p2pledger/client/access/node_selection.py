@@ -21,7 +21,7 @@ from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.access.rotated_keys import spare_keys
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused, RequestFailed
 from p2pledger.client.api.queries import Queries
-from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.directory.config import CONFIG_FILE, load_config, load_keypair
 from p2pledger.engine.rpc.health import Health, PeerHealth, PeerPerformance, StageLatency
 from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.engine.signers.stopping import stop_signers
@@ -47,7 +47,7 @@ async def health_of(own_node: Queries) -> Health:
 def other_endpoints(institution: Institution) -> list[tuple[str, Endpoint]]:
     """Return the names and addresses of the other validators, those in this institution's region first."""
     card = institution.card
-    fixed = load_config(institution.node_folder).peer_addresses if card.has_node else {}
+    fixed = institution.fixed_addresses()
     contacts = sorted(institution.contacts(), key=lambda one: (one.region != card.region, one.key))
     return [
         (one.name, Endpoint(*fixed.get(one.key, (one.host, one.port)), one.key))
@@ -68,7 +68,10 @@ async def connect_institution(
     names = [name for name, _ in named] + [card.name] * card.has_node
     if node and node not in names:
         raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, names), code="unknown_node")
-    own = [institution.local_endpoint()] if card.has_node and node in ("", card.name) else []
+    asks_own = card.has_node and node in ("", card.name)
+    if asks_own and member and named and not node:  # A member's session also works after the node's disk was lost.
+        asks_own = (institution.node_folder / CONFIG_FILE).exists()
+    own = [institution.local_endpoint()] if asks_own else []
     others = [place for name, place in named if node in ("", name) and not (own and name == card.name)]
     owner = member or card.name
     has_key = bool(member) or not card.has_node or owner in consortium.member_keys

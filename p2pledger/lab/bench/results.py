@@ -12,11 +12,14 @@ to the last finished run.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final, Self
 
+from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.lab.bench.machine import Machine
 from p2pledger.primitives.errors import InvalidInput
@@ -46,15 +49,18 @@ class Results:
 
     @classmethod
     def create(cls, folder: Path, kind: str, arguments: Mapping[str, Any], machine: Machine, note: str) -> Self:
-        """Create the folder. Raises InvalidInput ``folder_in_use`` if it is not empty."""
-        if folder.exists() and any(folder.iterdir()):
+        """Create the folder. Raises InvalidInput ``folder_in_use`` if it is not empty.
+
+        The folder of a measurement that was killed before its first result counts as empty.
+        """
+        if folder.exists() and any(folder.iterdir()) and not _is_abandoned(folder):
             raise InvalidInput(
                 "the result folder is not empty",
                 where=str(folder),
                 hint="Name a new one with --out",
                 code="folder_in_use",
             )
-        (folder / _RUNS).mkdir(parents=True)
+        (folder / _RUNS).mkdir(parents=True, exist_ok=True)
         results = cls(folder, kind, dict(arguments), machine, note)
         results.save()
         return results
@@ -140,7 +146,18 @@ class Results:
             "rows": self.rows,
             "summary": self.summary,
         }
+        if self.status == "partial" and not self.rows and (process := ProcessIdentity.of(os.getpid())):
+            manifest["process"] = asdict(process)
         _write(self.folder / _MANIFEST, json.dumps(manifest, indent=2) + "\n")
+
+
+def _is_abandoned(folder: Path) -> bool:
+    """Return whether a folder holds only the manifest of a process that has ended without any result."""
+    with suppress(OSError, InvalidInput, KeyError, TypeError):
+        if {path.name for path in folder.iterdir()} == {_MANIFEST, _RUNS} and not any((folder / _RUNS).iterdir()):
+            manifest = parse_json_file(read_bounded(folder / _MANIFEST), str(folder), "result of a measurement")
+            return not manifest["summary"] and not ProcessIdentity(**manifest["process"]).is_alive
+    return False
 
 
 def _unreadable(path: Path, error: Exception) -> InvalidInput:

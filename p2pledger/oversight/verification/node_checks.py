@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import time
 from contextlib import closing, suppress
 from pathlib import Path
@@ -13,7 +14,7 @@ import trio
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
 from p2pledger.engine.directory.config import INDEX_FOLDER, KEY_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_config
-from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts
+from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts, host_and_port
 from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health, PeerPerformance
 from p2pledger.engine.server.journal import last_message, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
@@ -44,6 +45,8 @@ _SEAT_ADVICE: Final = (
     "keep the node running until then, and start the node of any new key. If neither a vote nor your own "
     "'node recover' has caused this, somebody else has the member key"
 )
+_ADDRESS_ADVICE: Final = "forward that port to the node, or correct listen_port in config.json; peers cannot dial it"
+_ADDRESS_TIMEOUT_S: Final = 2.0
 _CLOCK_ADVICE: Final = "synchronise the clocks with NTP; a block with a wrong time cannot be taken back"
 _SLOW_STAGES: Final = {
     "disk_sync": (50_000, "every vote waits for a sync: use a local SSD that nothing else keeps busy"),
@@ -168,6 +171,7 @@ def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
     return (
         _state_check(directory, folders, states)
         + _seat_check(answered)
+        + (_address_check(folders[0]) if answered and is_institution(directory) else [])
         + _skew_check(answered)
         + _release_check(answered)
         + _latency_checks(answered)
@@ -178,6 +182,19 @@ def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
 def _seat_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
     notices = [f"{name}: {health.seat_notice}" for name, health in healths.items() if health.seat_notice]
     return [_check("seat", True, _joined(notices), _SEAT_ADVICE, warning=True)] if notices else []
+
+
+def _address_check(folder: Path) -> list[dict[str, Any]]:
+    """Warn if a running node announces another port than it listens on, and nothing answers there."""
+    config = load_config(folder)
+    if not config.address or (announced := host_and_port(config.address))[1] == config.listen_port:
+        return []
+    try:
+        socket.create_connection(announced, _ADDRESS_TIMEOUT_S).close()
+    except OSError:
+        found = f"it listens on port {config.listen_port}, and {config.address} does not answer from this machine"
+        return [_check("address", True, found, _ADDRESS_ADVICE, warning=True)]
+    return []
 
 
 def _latency_checks(healths: dict[str, Health]) -> list[dict[str, Any]]:

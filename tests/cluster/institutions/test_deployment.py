@@ -171,6 +171,8 @@ def test_the_reserve_of_a_moved_node_still_lets_it_prune(market):
         wait_until(lambda: "voting" in market.said("A"))
         market.stop("A")
         disk.fill()
+        refusal = disk.tried(f"timeout 20 {PROGRAM} node run -d disk").talk
+        assert ("node storage prune A --keep" in refusal, "Traceback" in refusal) == (True, False), refusal
         assert disk.ledger("node", "storage", "prune", "A", "--keep", 2)["blocks"]
 
 

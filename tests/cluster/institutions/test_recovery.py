@@ -128,6 +128,10 @@ def test_no_key_that_may_have_voted_is_resumed(market):
     assert market.tried("copy", "node", "moved").code == 0
     market.start("copy")
     market.healthy("copy")
+    market.stop("C")  # Now every certificate has the copy's vote.
+    pay(market, "A", "A", "B", 1)
+    market.start("C")
+    market.healthy("C")
     lose(market, "copy", "votes.db*")
     assert (recover(market, "D")["code"], node_key(market, "D")) == ("vote_log_intact", seated["node_key"])
     again = recover(market, "copy")
@@ -141,11 +145,14 @@ def test_a_seat_is_taken_from_a_live_validator_only_on_demand(market):
     market.at("D", "node", "backup", backup := market.home / "d.backup")
     market.at("spare", "node", "restore", backup, "--member-key", market.home / "D/keys/D.json")
     assert recover(market, "spare")["code"] == "cannot_listen"
-    refusal = recover(market, "spare", "--address", market.address())
+    kept = [market.home / "spare" / name for name in ("card.toml", "config-copy.json", "nodes/D/config.json")]
+    before, address = [path.read_bytes() for path in kept], market.address()
+    refusal = recover(market, "spare", "--address", address)
+    assert [path.read_bytes() for path in kept] == before
     assert (refusal["code"], "answers, and is voting" in refusal["why"]) == ("seat_in_use", True)
     assert market.healthy("D")["seat_notice"] == ""
 
-    seated = recover(market, "spare", "--retire-key")
+    seated = recover(market, "spare", "--retire-key", "--address", address)
     for name in "BC":  # The network halts before the seat ends.
         market.stop(name)
     notice = f"its seat ends after height {seated['first_height'] - 1}, and passes to the node key {seated['node_key']}"
@@ -164,6 +171,8 @@ def test_a_validator_that_only_the_others_hear_keeps_its_seat(market, monkeypatc
     shutil.copytree(market.home / "D", market.home / "spare", ignore=shutil.ignore_patterns("nodes"))
     refusal = recover(market, "spare", "--listen", market.address())
     assert (refusal["code"], "is heard by" in refusal["why"]) == ("seat_in_use", True)
+    checks = market.tried("D", "node", "doctor", "--json").values["checks"]
+    assert [each["warning"] for each in checks if each["name"] == "address"] == [True]
 
 
 def test_a_usable_key_is_not_retired_without_a_quorum_of_the_others(market):
@@ -327,3 +336,29 @@ def test_the_advice_for_a_copied_directory_does_not_take_the_seat_of_a_live_vali
     assert refusal["code"] == "seat_in_use", refusal["hint"]
     market.stop("D")
     assert recover(market, "trial", "--address", market.address())["code"] == "vote_log_intact"
+
+
+def test_a_recovery_can_be_repeated_after_its_seat_has_begun(market):
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    lose(market, "D")
+    seated = recover(market, "D")
+    wait_until(lambda: market.at("A", "node", "status", "--no-compare")["height"] >= seated["first_height"] - 1)
+    pay(market, "A", "A", "B", 1)
+    assert recover(market, "D", "--retire-key")["code"] == "vote_log_intact"  # It may follow a rollback.
+    assert recover(market, "D") == seated
+    market.start("D", verb="recover")
+    assert market.healthy("D")["state"] == "voting"
+
+
+def test_the_kept_files_of_a_live_validator_stay_unchanged_and_cannot_halt_the_network(market):
+    def contents():
+        return {path: path.is_file() and path.read_bytes() for path in kept.rglob("*")}
+
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    kept = shutil.copytree(market.home / "D", market.home / "kept", ignore=shutil.ignore_patterns("nodes"))
+    before, options = contents(), ("--address", market.address(), "--keep", 500)
+    assert recover(market, "kept", *options)["code"] == "seat_in_use"
+    market.stop("C")
+    assert recover(market, "kept", *options, "--retire-key", "--timeout", 5)["code"] == "no_quorum"
+    assert contents() == before
+    assert market.healthy("D")["seat_notice"] == ""
