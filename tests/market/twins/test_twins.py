@@ -19,6 +19,7 @@ from tests.market.twins.draw import draw
 from tests.market.twins.events import Ballot, Call, Dividend, Election, Options, Reorganisation
 from tests.market.twins.market import CASH, when
 from tests.market.twins.pair import Scenario, play
+from tests.market.twins.regressions import REGRESSIONS
 from tests.market.twins.shrink import shrink
 from tests.market.twins.twin import Twin
 from tests.sizes import sized
@@ -138,11 +139,10 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140, 520920, 521221, 530619, 542785, 562836]
-)
-def test_seeds_that_once_had_findings(seed):
-    assert play(draw(seed), NEWEST_RULES).findings == []
+@pytest.mark.parametrize("case", REGRESSIONS)
+def test_scenarios_that_once_had_findings(case):
+    result = play(REGRESSIONS[case], NEWEST_RULES)
+    assert (result.is_compared, result.findings) == (True, [])
 
 
 @pytest.mark.parametrize(
