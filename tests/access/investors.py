@@ -103,7 +103,8 @@ def investor_network(folder, command, *, is_closed=False, party_access=1):
 
 def office_of(network, member):
     """Return a member's directory, which has no other key, and no access to a node's."""
-    directory = network.folder / member
+    if (directory := network.folder / member).exists():
+        return directory
     network.run("node", "init", member, "--kind", "client", "-d", directory)
     shutil.copy(network.cluster.directory / f"keys/{member}.json", directory / "keys")
     network.run("node", "join", network.folder / "network.json", "-d", directory)

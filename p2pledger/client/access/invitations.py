@@ -79,10 +79,10 @@ async def accept_invitation(invitation: Invitation, institution: Institution) ->
     """
     key, account = KeyFile.load(institution.member_key_file).keypair, invitation.account
     async with _connect(institution, account, key) as client:
-        if (await client.party(account)).name == invitation.name:
+        if await _fetch_name(client, account, key) == invitation.name:
             return 0
         while True:
-            draft, registration = await _fetch_registration(client, invitation, key)
+            draft, registration = await _fetch_registration(client, invitation)
             if account in draft.signed:
                 return draft.expires_ms
             is_last = len(draft.missing) == 1
@@ -93,10 +93,16 @@ async def accept_invitation(invitation: Invitation, institution: Institution) ->
                 return 0 if is_last else draft.expires_ms
 
 
-async def _fetch_registration(client: Client, invitation: Invitation, key: Keypair) -> tuple[DraftLine, RegisterParty]:
-    """Return the invitation's open draft and its only operation, if it is safe to sign."""
-    if Policy.decode((await client.party(invitation.account)).policy) != Policy.of(key.public_key):
+async def _fetch_name(client: Client, account: bytes, key: Keypair) -> str:
+    """Return the name under which an account is registered, if it has never had another key; empty if it has none."""
+    found = await client.party(account)
+    if Policy.decode(found.policy) != Policy.of(key.public_key):
         raise _unsafe_error("its account has, or has had, a key other than yours")
+    return found.name
+
+
+async def _fetch_registration(client: Client, invitation: Invitation) -> tuple[DraftLine, RegisterParty]:
+    """Return the invitation's open draft and its only operation, if it is safe to sign."""
     try:
         draft = (await client.posted_draft(invitation.draft)).statement
     except RequestFailed as error:

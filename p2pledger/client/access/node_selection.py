@@ -175,6 +175,10 @@ def _connection_error(institution: Institution, failures: Sequence[P2PLedgerErro
             failure.hint = (
                 f"{institution.card.name} has to be {ways}. If its key was replaced, put the new key file into keys/"
             )
+            if not institution.card.has_node:
+                failure.hint = (
+                    f"If you have accepted an invitation, wait until its sponsor signs. Otherwise {failure.hint}"
+                )
             return failure
     for failure in failures:
         if failure.code == "wrong_genesis" and failure.hint:  # It says which side has to accept a restart.
