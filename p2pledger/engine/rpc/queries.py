@@ -144,12 +144,12 @@ class NodeQueries(Failover):
         """Return the results that up to 2,048 signed transactions would have in this order, at a block time.
 
         Nothing is changed, and no scheduled task runs. Each transaction must have a ``valid_until`` of 0, so that no
-        node can submit it.
+        node can submit it. If the transactions take the node too long, it answers for the first ones only.
         """
         self.check_loop()
         async with self._view_lock:
             answer = await self._query_and_decode(RehearsalAnswer, "rehearse", tuple(transactions), time_ms)
-        if len(answer.lines) != len(transactions):
+        if len(answer.lines) > len(transactions):
             raise self._protocol_error(f"{len(transactions)} transactions got {len(answer.lines)} results")
         return answer
 

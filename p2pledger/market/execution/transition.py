@@ -366,7 +366,8 @@ def rehearse(
 ) -> list[tuple[Receipt, str]]:
     """Return the receipts and refusing rules that transactions would get in this order, whenever they expire.
 
-    Each has a block's budgets to itself, since a sender waits for room. No scheduled task runs, and nothing is written.
+    Each has a block's budgets to itself, since a sender waits for room. So the caller must bound the total work, by
+    ending ``transactions``. No scheduled task runs, and nothing is written.
     """
     spec, results = spec_in_force(spec, version, rules_version), []
     faults, has_budget = _Faults([], core_declines=True), bool(capacity_terms(version).block_work)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import chain
@@ -51,6 +52,11 @@ _BATCHED_KINDS: Final = ("several", answers.PRIORITY_READS_QUERY)
 _SMALL_VIEW_NAMES: Final = [(name,) for name in answers.SMALL_VIEWS]
 _LATEST_MS: Final = 2**42
 """The latest time of a rehearsal, in the year 2109."""
+_MAX_REHEARSAL_S: Final = 1.5
+"""The processor time after which a rehearsal starts no further transaction.
+
+The operations' work charges would not do: they cover the worst case, and would split ordinary imports.
+"""
 _ROW_US: Final = 15
 _SMALL_QUERY_US: Final = 50
 _VIEW_US: Final = 500
@@ -408,6 +414,7 @@ def _rehearsal(final: FinalState, fields: Fields, reader: Reader) -> tuple[Calla
     """Prepare the execution of several transactions on the newest final state, and estimate its cost in microseconds.
 
     Signatures are needed as in a simulation. Programs and applications are refused: the node could not pause them.
+    The answer ends early when the query has used its processor time.
     """
     items = fields.array("transactions", most=answers.MAX_REHEARSED)
     time_ms = max(fields.integer("time_ms", most=_LATEST_MS), final.final_block.header.time_ms + 1)
@@ -418,8 +425,11 @@ def _rehearsal(final: FinalState, fields: Fields, reader: Reader) -> tuple[Calla
     state, height, rules, give_way = final.final_version, final.final_height, final.next_rules_version, final.give_way
 
     def transactions() -> Iterator[SignedTransaction]:
+        began_s = time.thread_time()
         for data in encoded:
             give_way()
+            if time.thread_time() - began_s > _MAX_REHEARSAL_S:
+                return
             signed = SignedTransaction.decode(data, limit_bytes=final.genesis.parameters.max_transaction_bytes)
             operations = signed.transaction.operations
             has_call = any(type(each) is CallApplication for each in operations)

@@ -1,7 +1,8 @@
 """Executes a dry run's transactions on a copy of the ledger's state, so that the ledger's own rules judge each row.
 
 The query ``rehearse`` keeps nothing, so each query first repeats the earlier transactions that succeeded. Once these no
-longer fit, a query repeats only those that its rows depend on: their parties, accounts, instruments and holdings.
+longer fit, or take the node too long, a query repeats only those that its rows depend on: their parties, accounts,
+instruments and holdings.
 The transactions have expired before they are signed, so no node can submit them.
 """
 
@@ -53,8 +54,9 @@ class Rehearsal:
         if not self.warning and not _fits([*self._accepted, *steps]):
             self.warning = _IN_PARTS
         outcomes: list[Outcome] = []
+        max_steps = len(steps)
         while steps and self.warning != _NOT_CHECKED:
-            earlier, part = self._next_part(steps) if self.warning else (self._accepted, steps)
+            earlier, part = self._next_part(steps[:max_steps]) if self.warning else (self._accepted, steps)
             try:
                 answer = await self._client.rehearse([each.signed for each in (*earlier, *part)], self._now_ms)
             except RequestFailed as error:
@@ -62,13 +64,17 @@ class Rehearsal:
                     raise
                 self.warning = _NOT_CHECKED
                 break
-            for step, line in zip(part, answer.lines[len(earlier) :], strict=True):
+            lines = answer.lines[len(earlier) :]
+            for step, line in zip(part, lines, strict=False):
                 # A part lacks the deliveries of the other parts. The import has checked the balances of all rows.
                 is_accepted = line.code == Reason.OK or (self.warning and line.code == Reason.INSUFFICIENT_FREE)
                 outcomes.append(ACCEPTED if is_accepted else Outcome(b"", 0, 0, line.code, line.operation, line.rule))
                 if is_accepted:
                     self._remember(step)
-            steps = steps[len(part) :]
+            steps = steps[len(lines) :]
+            if len(lines) < len(part):  # The query has used its budget. A smaller part depends on fewer steps.
+                self.warning = _NOT_CHECKED if self.warning and len(part) == 1 else _IN_PARTS
+                max_steps = len(lines) or max(1, len(part) // 2)
         return outcomes + [ACCEPTED] * len(steps)
 
     def _remember(self, step: Step) -> None:
