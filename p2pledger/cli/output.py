@@ -104,17 +104,19 @@ def say(sentence: str = "") -> None:
     print(sentence, file=sys.stderr, flush=True)
 
 
-def missing_text(line: ShortLine) -> str:
+def missing_text(line: ShortLine, asset_label: str = "") -> str:
     """Format a shortfall, such as ``lacks 2,000,000.00 CNY@ICBC``."""
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    return f"lacks {amount_text(line.needed - line.free, line.decimals)} {asset_text(line.asset)}"
+    return f"lacks {amount_text(line.needed - line.free, line.decimals)} {asset_label or asset_text(line.asset)}"
 
 
 def lacks_text(line: ShortLine) -> str:
     """Format a shortfall with its party, such as ``broker-3 lacks 2,000,000.00 CNY@ICBC``."""
-    return f"{line.name} {missing_text(line)}"
+    from p2pledger.primitives.notation.quoting import party_label
+
+    return f"{party_label(line.name)} {missing_text(line)}"
 
 
 def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:

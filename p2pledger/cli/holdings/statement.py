@@ -18,6 +18,7 @@ from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
 from p2pledger.cli.shared.views import CurrentQuery, WhoArgument, time_text
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.text.display import escape_invisible, to_json_value
 
 if TYPE_CHECKING:
@@ -115,7 +116,8 @@ def _say(who: str, found: AccountStatement) -> None:
 
 def _print(found: AccountStatement, called: dict[bytes, str], labels: dict[bytes, str]) -> None:
     """Print one table for each asset. A long table repeats its heading on each page."""
-    called, by_text = called | labels, {to_json_value(each): label for each, label in labels.items()}
+    called = {account: party_label(name) for account, name in called.items()} | labels
+    by_text = {to_json_value(each): label for each, label in labels.items()}
     lines = groupby(found.lines(), lambda line: (line.account, line.asset))
     place, moved = next(lines, (None, iter(())))
     for holding, parts in groupby(found.balances, lambda each: (each.account, each.asset)):
@@ -167,7 +169,7 @@ def _row(line: Line, labels: dict[str, str]) -> tuple[str, ...]:
     what = line.business_cause.replace("_", " ") or line.what
     about = ", ".join(filter(None, (line.own_reference, line.cause_detail))) or line.reference or line.cause_id[:8]
     counterparty = line.business_counterparty if line.business_cause else line.counterparty
-    words = what, labels.get(counterparty, counterparty), about, line.bucket
+    words = what, labels.get(counterparty) or party_label(counterparty), about, line.bucket
     return time_text(line.time_ms).removesuffix(" UTC"), *words, f"{line.amount:+,f}", f"{line.balance:,f}"
 
 

@@ -129,6 +129,8 @@ class Ending:
     """The parties or steps for which the effect of the final transaction still waits."""
     first: Outcome | None = None
     """The earlier outcome, if the command was a repeat. ``valid_until`` is then unknown, and 0."""
+    at_brokers: tuple[str, ...] = ()
+    """Sentences that name the brokers which hold what a customer lacks."""
 
     @classmethod
     def of_repeat(cls, first: Outcome) -> Ending:
@@ -181,7 +183,7 @@ class Ending:
         else:
             which = "" if operation or self.operation == WHOLE_TRANSACTION else f" (operation {self.operation + 1})"
             print(f"{bad}: {Reason(self.code).title}{which}  {told}")
-            say_refusal(self.code, self.rule, operation, map(lacks_text, self.short))
+            say_refusal(self.code, self.rule, operation, [*map(lacks_text, self.short), *self.at_brokers])
 
 
 async def with_key(
@@ -275,7 +277,7 @@ async def ended(
     short = await _short_of(client, transaction) if found.code == Reason.INSUFFICIENT_FREE else ()
     waits = () if found.code or simulate else await waits_for(client, transaction.operations)
     result = found.height, found.code, at, rule, simulate, seconds, short, waits
-    return Ending(transaction.id, transaction.valid_until, *result)
+    return Ending(transaction.id, transaction.valid_until, *result, at_brokers=await _held_at_brokers(client, short))
 
 
 async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine, ...]:
@@ -288,6 +290,24 @@ async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine
     except RequestFailed:  # a node of an earlier version does not know the question
         return ()
     return told.statement.lines
+
+
+async def _held_at_brokers(client: Client, short: Sequence[ShortLine]) -> tuple[str, ...]:
+    """Name the brokers that hold for a customer the asset that her own account lacks."""
+    from contextlib import suppress
+
+    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.primitives.notation.quoting import party_label
+    from p2pledger.primitives.responses.customers import CustomerHoldings
+
+    texts = []
+    for line in short:
+        with suppress(RequestFailed):
+            held = (await client.view(CustomerHoldings, "customer_holdings", line.account, b"")).statement.lines
+            for broker in dict.fromkeys(each.broker for each in held if each.asset == line.asset and each.free):
+                who, name = party_label(line.name), party_label((await client.party(broker)).name)
+                texts.append(f"{who} has some at the broker {name}, which must first move it to the account of {who}")
+    return tuple(texts)
 
 
 def refuse_simulated_draft(simulate: bool, draft: Path | None) -> None:

@@ -221,7 +221,7 @@ def instruction_show(
             ("its code", lambda each: codes.get(each.account, "")),
             ("", lambda each: "holds it" if each.holds else ""),
             ("", lambda each: "wants to cancel" if each.wants_to_cancel else ""),
-            ("", lambda each: missing_text(short[each.account]) if each.account in short else ""),
+            ("", lambda each: missing_text(x, names.asset_label(x.asset)) if (x := short.get(each.account)) else ""),
         )
     )
     print()

@@ -207,7 +207,7 @@ def _legs_of(operation: Operation) -> Sequence[Leg | LegLine]:
 def _total(leg: Leg | LegLine, count: int, names: Names) -> ApprovalTotal:
     deliverer, receiver = (escape_invisible(names.name_of(each) or each.hex()) for each in (leg.giver, leg.taker))
     amount = amount_of(leg.amount, names.decimals.get(leg.asset, 0))
-    labels = [escape_invisible(names.account_label(each) or each.hex()) for each in (leg.giver, leg.taker)]
+    labels = [escape_invisible(names.display_name(each)) for each in (leg.giver, leg.taker)]
     asset = escape_invisible(names.asset_label(leg.asset))
     return ApprovalTotal(deliverer, receiver, asset_text(leg.asset), amount, count, labels[0], labels[1], asset)
 

@@ -56,6 +56,7 @@ from p2pledger.primitives.market.approvals import (
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.names import opened_account_id
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
@@ -101,7 +102,11 @@ class ApprovalRequest:
         """Describe the steps, their totals and the signatures."""
         line, shown = self.line, zip(self.steps, self.descriptions, strict=True) if steps else ()
         rows = [(f"{step.number}. {step.status}", words) for step, words in shown]
-        rows += [("request", line.id.hex()), ("account", self.account), ("note", escape_invisible(line.note))]
+        rows += [
+            ("request", line.id.hex()),
+            ("account", party_label(self.account)),
+            ("note", escape_invisible(line.note)),
+        ]
         rows += [("status", line.status), ("deadline", time_text(line.expires_ms))]
         rows.append(("steps", f"{line.step_count:,}: {line.pending_count:,} pending, {line.executed_count:,} executed"))
         rows.append(("operations", ", ".join(f"{count:,} {name}" for name, count in self.counts.items())))

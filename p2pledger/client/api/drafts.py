@@ -163,7 +163,9 @@ class Draft:
         """Return ``text`` as pairs of label and value."""
         body = self.transaction
         rows = [("transaction", self.id.hex()), ("valid until", f"height {body.valid_until:,}")]
-        rows.append(("fee", f"at most {body.max_fee:,}, paid by {self._account_name(body.fee_payer)}"))
+        rows.append(
+            ("fee", f"at most {body.max_fee:,}, paid by {escape_invisible(self.names.display_name(body.fee_payer))}")
+        )
         if body.once:
             rows.append(("once", f"uses up the fee payer's idempotency key {body.once.key.hex()}"))
         rows += operation_rows(body.operations, self.names)
@@ -317,7 +319,7 @@ def allowances_text(operation: CallProgram | DeployProgram, names: Names) -> str
         f"{format_value(Amount('amount'), each.amount, names, asset=each.asset)} {asset_text(each.asset)}"
         for each in operation.allowances
     ]
-    who = escape_invisible(names.name_of(operation.by) or operation.by.hex())
+    who = escape_invisible(names.display_name(operation.by))
     return f"at most {' and '.join(amounts)} from {who}" if amounts else f"nothing from {who}"
 
 

@@ -91,18 +91,21 @@ class PostedDraft:
 
     def _display_rows(self) -> list[tuple[str, str]]:
         line, status = self.line, self.status
-        status += f" by {self._account_name(line.ended_by)}" if line.ended_by else ""
+        status += f" by {self._account_label(line.ended_by)}" if line.ended_by else ""
         status += f" at height {line.ended_height:,}" if line.ended_height else ""
         status += f": {escape_invisible(line.reason)}" if line.reason else ""
         return [
             ("draft", self.id.hex()),
             ("status", status),
-            ("posted by", self._account_name(line.by)),
+            ("posted by", self._account_label(line.by)),
             ("deadline", time_text(line.expires_ms)),
             *(operation_rows(self.operations, self.names) or [("about", ", ".join(line.about))]),
-            ("signed by", ", ".join(map(self._account_name, line.signed)) or "nobody"),
-            ("missing", ", ".join(self.missing) or "nobody"),
+            ("signed by", ", ".join(map(self._account_label, line.signed)) or "nobody"),
+            ("missing", ", ".join(map(self._account_label, line.missing)) or "nobody"),
         ]
+
+    def _account_label(self, account: bytes) -> str:
+        return escape_invisible(self.names.display_name(account))
 
     def _account_name(self, account: bytes) -> str:
         return escape_invisible(self.names.name_of(account) or account.hex())

@@ -29,6 +29,7 @@ from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["PAGE", "NoView", "Reading", "operations_of", "optional"]
@@ -95,9 +96,13 @@ class Reading:
         return self.labels.sub_account(account) or self.owner_text(account)
 
     def owner_text(self, account: bytes) -> str:
+        """Name an account by its party. It never names a customer, so it suits text that both firms of a trade read."""
+        return party_label(self.owner_or_digits(account))
+
+    def owner_or_digits(self, account: bytes) -> str:
         """Return the name of an account's party if the reader may know it, or else the account's first 16 digits.
 
-        It never names a customer, so it suits text that both firms of a trade read.
+        The name is never quoted, so it suits a response's field.
         """
         return self.owner_name(account) or account.hex()[:16]
 

@@ -1,6 +1,7 @@
 """Names accounts and assets for one reader. Tasks, commands, approvals, statements and pages all use these names.
 
     a party's own account                         Alder
+    the same, if its name has a slash             "Nord A/S"
     a sub-account, if the reader may look through Alder/Carla
     another account, if it may know the owner     Alder 9ef531aa07c2d4b1
     any other account                             9ef531aa07c2d4b1
@@ -17,7 +18,6 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Register
-from p2pledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.market.conditions.parties import (
     SubAccount,
     customer_of,
@@ -28,7 +28,7 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.reading.readers import OutdatedRights, Reader
 from p2pledger.primitives.names import AssetKind, asset_text
-from p2pledger.primitives.notation.quoting import quote_name
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.responses.labels import security_label
 
 _DIGITS: Final = 16
@@ -65,11 +65,7 @@ class Labeller:
         return label
 
     def _party(self, party: bytes) -> str:
-        """Return a party's name, in quotes if it could pass for the sub-account of another party."""
-        name = "" if (row := party_named(self._books, party)) is None else row.name
-        broker, slash, _ = name.partition("/")
-        is_imitation = slash and owner_of(self._books, NameKind.PARTY, broker.strip()) is not None
-        return quote_name(name) if is_imitation else name
+        return "" if (row := party_named(self._books, party)) is None else party_label(row.name)
 
     def _knows_customer(self, account: bytes) -> bool:
         try:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.responses.views import ShortLine
 from p2pledger.primitives.text.amounts import amount_text
 
 
 def short_line(read: Reading, account: bytes, asset: bytes, needed: int, free: int) -> ShortLine:
     """Return the response line of an account that has fewer units than it needs."""
-    return ShortLine(account, read.owner_text(account), asset, read.decimals(asset), needed, free)
+    return ShortLine(account, read.owner_or_digits(account), asset, read.decimals(asset), needed, free)
 
 
 def shortfall_text(read: Reading, account: bytes, asset: bytes, missing: int) -> str:
@@ -18,6 +19,7 @@ def shortfall_text(read: Reading, account: bytes, asset: bytes, missing: int) ->
     return f"{read.called(account)} lacks {amount_text(missing, read.decimals(asset))} {read.labels.asset(asset)}"
 
 
-def lacks_text(line: ShortLine) -> str:
+def lacks_text(line: ShortLine, asset_label: str = "") -> str:
     """Describe a shortfall for both firms of a trade, such as ``broker-3 lacks 2,000,000.00 CNY@ICBC``."""
-    return f"{line.name} lacks {amount_text(line.needed - line.free, line.decimals)} {asset_text(line.asset)}"
+    missing = amount_text(line.needed - line.free, line.decimals)
+    return f"{party_label(line.name)} lacks {missing} {asset_label or asset_text(line.asset)}"

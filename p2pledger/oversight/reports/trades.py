@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from decimal import Decimal
 from functools import cache, lru_cache, partial
 from typing import Any, Final, NamedTuple
@@ -86,6 +86,14 @@ class Trade:
     part: int
 
 
+@dataclass(frozen=True, slots=True)
+class LabelledTrade(Trade):
+    """A settled trade. A sub-account's label is ``BROKER/CUSTOMER`` if the reader may know its customer."""
+
+    seller_label: str
+    buyer_label: str
+
+
 def trades(
     past: Past,
     read: Reading,
@@ -95,13 +103,14 @@ def trades(
     venue: bytes = b"",
     party: bytes = b"",
     newest_first: bool = False,
+    has_labels: bool = False,
 ) -> Iterator[Trade]:
     """Yield the trades that settled above the height ``after``, block by block.
 
     ``asset`` limits them to one asset (16 bytes) or one ISIN (12 bytes). A sub-account counts for its broker, except in
-    its customer's own feed, if the reader may look through it.
+    its customer's own feed, if the reader may look through it. With ``has_labels``, each is a ``LabelledTrade``.
     """
-    instructions, pricing = Instructions(past, read), _Pricing(read, party)
+    instructions, pricing = Instructions(past, read), _Pricing(read, party, has_labels=has_labels)
     wanted_party, wanted_venue = (party_text(read.known, each) if each else "" for each in (party, venue))
 
     def is_told(found: Found) -> bool:
@@ -267,7 +276,8 @@ def price_of(value: Decimal, quantity: Decimal) -> Decimal:
 class _Pricing:
     """Turns deals into lines of the feed, with the names that the reader may know."""
 
-    def __init__(self, read: Reading, customer: bytes = b"") -> None:
+    def __init__(self, read: Reading, customer: bytes = b"", *, has_labels: bool = False) -> None:
+        self._label_of = lru_cache(_MAX_CACHED)(read.labels.sub_account) if has_labels else None
         self._read, self._pairing = read, Pairing(read.books, read.scope)
         at_brokers = sub_accounts_of(read.books, customer) if customer else ()
         self._customers = dict.fromkeys(filter(read.scope.looks_through, at_brokers), customer)
@@ -287,21 +297,28 @@ class _Pricing:
         venue = self.name(row.place_of_trade) if row.place_of_trade else ""
         for part, (way, delivery, payment) in enumerate(_lines(self._pairing.of_instruction(books, key)), 1):
             terms = self._terms(delivery, payment)
-            yield Trade(settled.time_ms, settled.height, venue, *terms, row.reference, row.trade_day, way, key, part)
+            trade = Trade(settled.time_ms, settled.height, venue, *terms, row.reference, row.trade_day, way, key, part)
+            yield self._label(trade, delivery)
 
     def of_transactions(self, past: Past, height: int) -> Iterator[Trade]:
         time_ms, scope = past.index.time_at(height) or 0, self._read.scope
         for identifier, deals in self._pairing.of_transactions(past, height):
             for part, (way, delivery, payment) in enumerate(_lines(deals), 1):
                 if any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg):
-                    yield Trade(time_ms, height, "", *self._terms(delivery, payment), "", 0, way, identifier, part)
+                    yield self._label(
+                        Trade(time_ms, height, "", *self._terms(delivery, payment), "", 0, way, identifier, part),
+                        delivery,
+                    )
 
     def of_books(self, past: Past, height: int) -> Iterator[Trade]:
         if found := [each for each in trades_at(past.index, height) if may_read_trade(self._read.scope, *each[1:])]:
             time_ms, block = past.index.time_at(height) or 0, past.index.block_at(height) or b""
         for sale, _, book in found:
-            terms, name = self._terms(*legs_of_sale(sale, book)), trade_id(height, sale.trade)
-            yield Trade(time_ms, height, self.name(book.venue), *terms, name, 0, "book", block, sale.trade)
+            delivery, payment = legs_of_sale(sale, book)
+            terms, name = self._terms(delivery, payment), trade_id(height, sale.trade)
+            yield self._label(
+                Trade(time_ms, height, self.name(book.venue), *terms, name, 0, "book", block, sale.trade), delivery
+            )
 
     def of_sales(self, past: Past, height: int) -> Iterator[Trade]:
         lines = [(sale, *line) for sale, deals in self._pairing.of_sales(past, height) for line in _lines(deals)]
@@ -313,7 +330,17 @@ class _Pricing:
             if any(
                 self._read.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg
             ):
-                yield Trade(time_ms, height, "", *self._terms(delivery, payment), sale.hex(), 0, way, block, part)
+                yield self._label(
+                    Trade(time_ms, height, "", *self._terms(delivery, payment), sale.hex(), 0, way, block, part),
+                    delivery,
+                )
+
+    def _label(self, trade: Trade, delivery: LegRow) -> Trade:
+        if self._label_of is None:
+            return trade
+        values = {each.name: getattr(trade, each.name) for each in fields(Trade)}
+        seller, buyer = self._label_of(delivery.giver), self._label_of(delivery.taker)
+        return LabelledTrade(**values, seller_label=seller, buyer_label=buyer)
 
     def _terms(
         self, delivery: LegRow, payment: LegRow | None

@@ -17,6 +17,7 @@ from p2pledger.primitives.market.instruments import is_valid_cfi, is_valid_mic
 from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.text.amounts import amount_of
+from p2pledger.primitives.text.countries import ISO_COUNTRIES
 from p2pledger.primitives.text.currencies import ISO_CURRENCIES
 
 DATES: Final = (11, 15, 20, 24, 54, 55)
@@ -33,16 +34,6 @@ NO_PRICE: Final = ("PNDG", "NOAP")
 _DIGITS: Final = 18
 _ROUNDING: Final = make_context(2 * _DIGITS, ROUND_HALF_UP)
 _LEI_SHAPE: Final = re.compile("[A-Z0-9]{18}[0-9]{2}")
-_COUNTRIES: Final = """
-    AD AE AF AG AI AL AM AO AQ AR AS AT AU AW AX AZ BA BB BD BE BF BG BH BI BJ BL BM BN BO BQ BR BS BT BV BW BY BZ
-    CA CC CD CF CG CH CI CK CL CM CN CO CR CU CV CW CX CY CZ DE DJ DK DM DO DZ EC EE EG EH ER ES ET FI FJ FK FM FO
-    FR GA GB GD GE GF GG GH GI GL GM GN GP GQ GR GS GT GU GW GY HK HM HN HR HT HU ID IE IL IM IN IO IQ IR IS IT JE
-    JM JO JP KE KG KH KI KM KN KP KR KW KY KZ LA LB LC LI LK LR LS LT LU LV LY MA MC MD ME MF MG MH MK ML MM MN MO
-    MP MQ MR MS MT MU MV MW MX MY MZ NA NC NE NF NG NI NL NO NP NR NU NZ OM PA PE PF PG PH PK PL PM PN PR PS PT PW
-    PY QA RE RO RS RU RW SA SB SC SD SE SG SH SI SJ SK SL SM SN SO SR SS ST SV SX SY SZ TC TD TF TG TH TJ TK TL TM
-    TN TO TR TT TV TW TZ UA UG UM US UY UZ VA VC VE VG VI VN VU WF WS YE YT ZA ZM ZW
-"""
-"""The country codes of ISO 3166-1 alpha-2."""
 
 _Format = tuple[Callable[[str], object], str]
 """A field's format: a test of its text, and a description of the valid values."""
@@ -50,7 +41,7 @@ _Format = tuple[Callable[[str], object], str]
 
 def is_person(code: str) -> bool:
     """Return whether a code is a natural person's: a country, then a national ID or CONCAT (RTS 22, Article 6)."""
-    is_national = re.fullmatch("[A-Z]{2}[A-Z0-9#+-]{3,33}", code) and code[:2] in _COUNTRIES.split()
+    is_national = re.fullmatch("[A-Z]{2}[A-Z0-9#+-]{3,33}", code) and code[:2] in ISO_COUNTRIES.split()
     return bool(is_national) and not _LEI_SHAPE.fullmatch(code)
 
 
@@ -84,7 +75,7 @@ _TABLE: Final[dict[tuple[int, ...], _Format]] = {
     (4, 6, 26, 27): (is_valid_lei, _LEI),
     INDICATORS: _one_of("true false"),
     (7, 16): (lambda x: is_valid_lei(x) or is_valid_mic(x) or is_person(x), f"{_LEI}, a MIC, a national ID or INTC"),
-    (8, 17, 37, 58, 60): _one_of(_COUNTRIES, "a country code of ISO 3166-1, such as GB"),
+    (8, 17, 37, 58, 60): _one_of(ISO_COUNTRIES, "a country code of ISO 3166-1, such as GB"),
     (9, 10, 13, 14, 18, 19, 22, 23): _text(140),
     DATES: _moment(_DAY, date.fromisoformat, "a date such as 2026-03-02"),
     (12, 21): (lambda x: is_valid_lei(x) or is_person(x), f"{_LEI}, or a national ID"),

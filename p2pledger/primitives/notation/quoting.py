@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from typing import Final
+from unicodedata import normalize
 
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
 
@@ -19,6 +20,14 @@ _TOKEN_PATTERN: Final = re.compile(
     rf"{_FIELD_START_PATTERN}{_QUOTED_PATTERN}{_WEIGHT_PATTERN}{_FIELD_END_PATTERN}|(?P<separator>[,;])"
 )
 _NEEDS_QUOTES_PATTERN: Final = re.compile(r'[,;=]|^\s*["\[{]')
+SLASHES: Final = "/\u0337\u0338\u1735\u2041\u2044\u2215\u2571\u27cb\u29f8\u2afb\u2afd\u3033\u30ce\u4e3f"
+"""The slash, and the characters that resemble it after compatibility decomposition."""
+
+
+def party_label(name: str) -> str:
+    """Return a party's name for display: in quotes if it could be misread as part of ``BROKER/CUSTOMER``."""
+    plain = normalize("NFKD", name)
+    return quote_name(name) if plain.lstrip().startswith('"') or any(each in plain for each in SLASHES) else name
 
 
 def quote_name(name: str) -> str:

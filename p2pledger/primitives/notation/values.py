@@ -28,7 +28,7 @@ from p2pledger.primitives.notation.descriptions import (
     invalid_value_error,
     suggest_closest,
 )
-from p2pledger.primitives.notation.quoting import quote_name, split, unquote_name
+from p2pledger.primitives.notation.quoting import party_label, quote_name, split, unquote_name
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import (
     Account,
@@ -170,6 +170,11 @@ class Names:
     def account_label(self, account: bytes) -> str:
         """Return an account's name for people, such as ``Alder/Carla``; empty if only its identifier is known."""
         return self.labels.get(account) or self.name_of(account) or ""
+
+    def display_name(self, account: bytes) -> str:
+        """Return an account's name in text that only people read, also if no labels have been looked up."""
+        name = self.name_of(account) or account.hex()
+        return self.labels.get(account) or (party_label(name) if name == self.party_name(account) else name)
 
     def asset_label(self, asset: bytes) -> str:
         """Return an asset's name for people, such as ``Bond 2032 (DE0001102580@CSD)``."""
@@ -537,6 +542,8 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
     match field:
         case Account() | AssetName() if names.formats_labels and names.labels.get(value):
             return names.labels[value]
+        case Account() if names.formats_labels and value:
+            return names.display_name(value)
         case Account():
             return (names.name_of(value) if value else "") or bytes.hex(value)
         case AssetName():

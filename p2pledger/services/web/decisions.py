@@ -6,6 +6,7 @@ import re
 from dataclasses import make_dataclass
 from typing import TYPE_CHECKING, Final
 
+from p2pledger.market.features.parties.customers import broker_to_ask
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.field_types import Account
@@ -39,7 +40,7 @@ else:  # It has one more field for each kind of subject.
         "OpenDecision",
         [(kind.subject, kind.response | None, None) for kind in _DECLARED],
         bases=(_Answered,),
-        namespace={"__doc__": "A task with its answers. One of the other fields has its subject."},
+        namespace={"__doc__": "A task with its answers (none if a broker must act). Another field has its subject."},
         frozen=True,
         slots=True,
     )
@@ -59,7 +60,7 @@ def decisions(look: ReadContext, who: Account, after: Offset = 0) -> OpenDecisio
     tasks, following = page_of(
         tuple(each for each in look.view("tasks", who).lines if each.what in _KINDS), after, _PAGE
     )
-    return OpenDecisions(look.time_ms, tuple(_decision(look, each) for each in tasks), following)
+    return OpenDecisions(look.time_ms, tuple(_decision(look, who, each) for each in tasks), following)
 
 
 def _word(look: ReadContext, account: bytes) -> str:
@@ -69,9 +70,11 @@ def _word(look: ReadContext, account: bytes) -> str:
     return name if is_plain else account.hex()
 
 
-def _decision(look: ReadContext, task: TaskLine) -> OpenDecision:
+def _decision(look: ReadContext, party: bytes, task: TaskLine) -> OpenDecision:
     kind = _KINDS[task.what]
     subject, commands = kind.explain(look, task, _word(look, task.account))
+    if broker_to_ask(look.read, party, task):
+        commands = {}
     answers = tuple(DecisionAnswer(choice, f"p2pledger {line}") for choice, line in commands.items())
     return OpenDecision(task, answers, **{kind.subject: subject})
 

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Annotated, Final
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.parties import customer_of, holder_of
 from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.holdings.due import DueItem, DueKind, due_key
@@ -86,6 +87,7 @@ def open_of(
     scheduled tasks, so settled instructions do not slow it down.
     """
     books = look.read.books
+    brokers = {holder_of(books, each) for each in accounts if customer_of(books, each) in accounts}
     keys: Iterable[bytes] = look.read.task_keys(after)
     if accounts and look.read.has_indexes:
         own_keys = (
@@ -101,7 +103,10 @@ def open_of(
             if not any(leg.giver in accounts or leg.taker in accounts for leg in legs_of(books, item.reference)):
                 continue
         own = row.pair if row.pair and row.counterparty in accounts else item.reference
-        if (found := look.visible("instruction_reasons", own)) is not None:
+        found = None
+        if own != row.pair and row.pair and row.by not in accounts and holder_of(books, row.counterparty) in brokers:
+            found = look.visible("instruction_reasons", row.pair)  # A customer's side is her broker's instruction.
+        if (found := found or look.visible("instruction_reasons", own)) is not None:
             yield key, found
 
 

@@ -21,6 +21,7 @@ from enum import Enum
 from typing import Annotated, Any, Final, Protocol, TypeAlias, Union, get_args, get_origin, get_type_hints
 
 from p2pledger.primitives.frozen_records import cache_per_class
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import to_json_value
@@ -182,6 +183,8 @@ def _name_beside(told: dict[str, Any], name: str, value: Any, telling: Telling) 
     if type(value) is bytes:
         if len(value) in (16, 32) and (called := telling.called(value)):
             told.setdefault(f"{name}_name", called)
+            if len(value) == 32 and (label := party_label(called)) != called:
+                told.setdefault(f"{name}_label", label)
         elif len(value) == 32 and (owner := telling.owner_name(value)):
             told.setdefault(f"{name}_owner", owner)
             if label := telling.sub_account_label(value):

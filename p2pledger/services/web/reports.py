@@ -15,7 +15,7 @@ from p2pledger.oversight.reports.fails import Fail, FailGroup, fails, grouped
 from p2pledger.oversight.reports.names import find_assets, find_party
 from p2pledger.oversight.reports.period import period_of
 from p2pledger.oversight.reports.prices import MAX_AGE_DAYS, Price
-from p2pledger.oversight.reports.trades import Trade, trades
+from p2pledger.oversight.reports.trades import LabelledTrade, trades
 from p2pledger.oversight.reports.transaction_report import (
     FIELDS,
     ReportedTrade,
@@ -41,7 +41,7 @@ Word = Annotated[str, within(0, 40)]
 
 @dataclass(frozen=True, slots=True)
 class Feed:
-    lines: tuple[Trade, ...]
+    lines: tuple[LabelledTrade, ...]
     next: str
 
 
@@ -112,11 +112,11 @@ def feed(
         )
     top, seen = min(int(cursor[1]), look.height), int(cursor[2])
     wanted = {"asset": _assets(look, asset), "venue": venue, "party": party}
-    found = trades(look.past, look.reading(top), _before(look, first), newest_first=True, **wanted)
+    found = trades(look.past, look.reading(top), _before(look, first), newest_first=True, has_labels=True, **wanted)
     numbered = (pair for _, those in groupby(found, lambda trade: trade.height) for pair in enumerate(those))
     page = list(islice((pair for pair in numbered if pair[1].height < top or pair[0] >= seen), limit + 1))
     further = f"{page[-1][1].height}-{page[-1][0]}" if len(page) > limit else ""
-    return Feed(tuple([trade for _, trade in page[:limit]]), further)
+    return Feed(tuple([trade for _, trade in page[:limit] if isinstance(trade, LabelledTrade)]), further)
 
 
 def venues_report(look: ReadContext, first: Word = "") -> Venues:

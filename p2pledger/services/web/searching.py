@@ -20,6 +20,7 @@ from p2pledger.market.index.record_proofs import may_read_record
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.responses.views import InstructionLine
 from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.read_context import ReadContext
@@ -117,7 +118,7 @@ def _identified(look: ReadContext, identifier: bytes) -> Iterator[Found]:
     if look.has("program", identifier):
         yield Found("program", digits, look.view("program", identifier).name, f"program {digits[:16]}")
     elif look.read.books.account(identifier) is not None:
-        name = look.read.called(identifier) if look.scope.may_read(identifier) else look.called(identifier)
+        name = look.read.called(identifier) if look.scope.may_read(identifier) else party_label(look.called(identifier))
         kind = "party" if look.read.books.row(Party, identifier) else "account"
         yield Found(kind, digits, name or digits[:16], f"{kind} {digits[:16]}")
     kinds = [kind for kind in ("instruction", "contract", "repo", "trading_order") if look.has(kind, identifier)]

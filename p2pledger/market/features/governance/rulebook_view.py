@@ -99,7 +99,11 @@ def _members(read: Reading) -> Iterator[RuleLine]:
         if offices and row.sponsor != NOBODY and read.place.has(Gate.VOTED_POWERS):
             suspended = tuple([role for role in offices if role not in roles_in_force(read.books, row)])
             yield _line(
-                "unconfirmed_offices", name, roles=offices, suspended=suspended, sponsor=read.called(row.sponsor)
+                "unconfirmed_offices",
+                name,
+                roles=offices,
+                suspended=suspended,
+                sponsor=read.owner_or_digits(row.sponsor),
             )
     for key, reader in read.books.rows(ReaderRow):
         yield _line("readers", reader.name, key=key[1:33].hex())
@@ -136,5 +140,5 @@ def _articles(read: Reading) -> Iterator[RuleLine]:
             most_amount=row.most_amount,
             from_ms=row.from_ms,
             until_ms=row.until_ms,
-            by="governance" if row.by == NOBODY else read.called(row.by),
+            by="governance" if row.by == NOBODY else read.owner_or_digits(row.by),
         )

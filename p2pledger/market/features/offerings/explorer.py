@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.feature import DecisionKind, Explorer, Viewer
+from p2pledger.market.features.offerings.invitations import is_money_at_broker
 from p2pledger.primitives.responses.offerings import Campaign, OfferingLine
 from p2pledger.primitives.responses.views import TaskLine
 
@@ -12,7 +13,10 @@ from p2pledger.primitives.responses.views import TaskLine
 def _subscription(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:
     verb, rest = ("subscribe", " QUANTITY") if task.what == "subscribe" else ("withdraw", "")
     command = f"company offering {verb} {who} {task.reference.hex()}{rest}"
-    return viewer.view("offering", task.reference), {verb: command}
+    offering: OfferingLine = viewer.view("offering", task.reference)
+    if verb == "subscribe" and is_money_at_broker(viewer.read, task.account, offering.money):
+        return offering, {}
+    return offering, {verb: command}
 
 
 def _vote(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:

@@ -21,7 +21,7 @@ from p2pledger.market.features.offerings.rows import (
     require_offering,
     subscription_of,
 )
-from p2pledger.market.features.parties.customers import ASK_BROKER, holdings_at_brokers
+from p2pledger.market.features.parties.customers import holdings_at_brokers
 from p2pledger.market.features.parties.reports import HolderSearch
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import is_wholly_frozen
@@ -66,15 +66,22 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         if not is_invited or subscription_of(read.books, identifier, party) or is_frozen(row.terms.money):
             continue
         if _is_eligible(read, row.terms, party, is_campaign=campaign is not None):
-            what, step = "subscribe", "you may subscribe"
+            step = "you may subscribe"
             if broker := broker_with(row.terms.money):
-                what, step = ASK_BROKER, f"to subscribe, ask {read.called(broker)} to pay money into your own account"
-            lines.append(TaskLine(what, identifier, party, row.due_ms, f"{offering_text(read, row.terms)}: {step}"))
+                step = f"you may subscribe once {read.called(broker)} has paid money into your own account"
+            lines.append(
+                TaskLine("subscribe", identifier, party, row.due_ms, f"{offering_text(read, row.terms)}: {step}")
+            )
     lines.sort(key=lambda line: line.deadline_ms)
     is_cut = len(lines) > MAX_INVITATIONS or len(keys) == _MAX_SCANNED
     yield from lines[:MAX_INVITATIONS]
     if is_cut:
         yield TaskLine("wait", b"", party, 0, "`p2pledger company offering list` lists further offerings")
+
+
+def is_money_at_broker(read: Reading, party: bytes, money: bytes) -> bool:
+    """Return whether a party can subscribe only after a broker has paid it this money."""
+    return bool(_broker_with_money(read, party, set(read.accounts(party)), money))
 
 
 def _broker_with_money(read: Reading, party: bytes, accounts: set[bytes], money: bytes) -> bytes:

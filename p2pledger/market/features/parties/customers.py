@@ -16,7 +16,6 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.customers import CustomerHolding, CustomerHoldings
 from p2pledger.primitives.responses.views import TaskLine
 
-ASK_BROKER: Final = "ask_broker"
 _OWN_TASKS: Final = frozenset({"wait", "restricted", "cast_ballot", "appeal_order"})
 """The tasks of a sub-account that need no answer, or that its customer answers with her own key."""
 
@@ -42,9 +41,16 @@ def holdings_at_brokers(read: Reading, party: bytes) -> Iterator[CustomerHolding
             yield CustomerHolding(*place, read.decimals(asset), share.amount, 0, frozen)
 
 
+def broker_to_ask(read: Reading, party: bytes, line: TaskLine) -> bytes:
+    """Return the broker that must sign for a party's task; empty if the party can act, or the reader is that broker."""
+    if line.what in _OWN_TASKS or line.account == party or customer_of(read.books, line.account) != party:
+        return b""
+    broker = holder_of(read.books, line.account)
+    return b"" if read.scope.signs_for(broker) else broker
+
+
 def task_for_customer(read: Reading, party: bytes, line: TaskLine) -> TaskLine:
     """Return a task as a party reads it. If it needs her broker's signature, it tells her to ask the broker."""
-    if line.what in _OWN_TASKS or line.account == party or customer_of(read.books, line.account) != party:
+    if not (broker := broker_to_ask(read, party, line)):
         return line
-    broker = read.called(holder_of(read.books, line.account))
-    return replace(line, what=ASK_BROKER, sentence=f"{line.sentence}. Only your broker can act: ask {broker}")
+    return replace(line, sentence=f"{line.sentence}. Only your broker can act: ask {read.called(broker)}")

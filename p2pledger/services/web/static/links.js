@@ -26,6 +26,10 @@ export function keyHolder(key, names = []) {
   return named ? h("bdi", { title: key }, named.name) : short(key);
 }
 
+/** A party's name, in quotes if it could be misread as part of BROKER/CUSTOMER. It mirrors `party_label` in quoting.py. */
+export const partyLabel = (name) =>
+  (/^\s*"|[/\u0337\u0338\u1735\u2041\u2044\u2215\u2571\u27cb\u29f8\u2afb\u2afd\u3033\u30ce\u4e3f]/.test(name.normalize("NFKD")) ? `"${name.replaceAll('"', '""')}"` : name);
+
 /** A party or an account, from the fields of a response: `account(line, "giver")`. A sub-account shows its broker and customer, and a party's other accounts their owner. */
 export function account(record, field = "account") {
   const [id, name, owner, label] = ["", "_name", "_owner", "_label"].map((suffix) => record[field + suffix]);
@@ -35,7 +39,7 @@ export function account(record, field = "account") {
     return link(address("instrument", pooled), t("confidential.account", { asset: pooled }));
   }
   if (label) return link(address("member", id), text(label));
-  return link(address("member", /^\.*$/.test(name ?? "") ? id : name), name ? text(name) : owner ? [text(owner), " ", h("code", { title: id }, id.slice(0, 6))] : short(id));
+  return link(address("member", /^\.*$/.test(name ?? "") ? id : name), name ? text(partyLabel(name)) : owner ? [text(partyLabel(owner)), " ", h("code", { title: id }, id.slice(0, 6))] : short(id));
 }
 
 /** The accounts in a list field, one a line. */

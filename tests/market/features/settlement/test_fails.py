@@ -63,7 +63,7 @@ from tests.market.features.settlement.fails import (
     sold,
     tasks,
 )
-from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, with_money
+from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, SHARE_LABEL, World, account, with_money
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
 
 
@@ -299,7 +299,7 @@ def test_the_ledger_settles_what_is_there_and_only_the_rest_is_late() -> None:
     assert [line.amount for line in settled.lines] == [1_000, 33_333]
     world.do([Issue(SHARE, ALICE, 400), SettlePart(trade, BOB, SHARE, 400)], "issuer", "bob")
     why = told(world, InstructionReasons, "instruction_reasons", trade).why
-    assert why == f"alice lacks 1,600 {asset_text(SHARE)}; 1,400 of 3,000 settled earlier in 2 parts"
+    assert why == f"alice lacks 1,600 {SHARE_LABEL}; 1,400 of 3,000 settled earlier in 2 parts"
     run(world, at(TODAY, 17))
     world.do(Issue(SHARE, ALICE, 1_600), "issuer")
     run(world, at(TODAY + 3))

@@ -40,6 +40,7 @@ from tests.market.market_world import (
     DAY_MS,
     OTHER_CASH,
     SHARE,
+    SHARE_LABEL,
     World,
     account,
     founded,
@@ -87,7 +88,7 @@ def entered(world: World, *made: Instruct) -> None:
         (
             {"legs": [leg("alice", "bob", SHARE, 10), leg("bob", "alice", CASH, 1_000)]},
             "DSEC",
-            "the securities differ, DE0005140008@CSDC against US0378331005@CSDC",
+            f"the securities differ, {BOND_LABEL} against {SHARE_LABEL}",
         ),
         (
             {"legs": [leg("alice", "bob", BOND, 10), leg("bob", "alice", OTHER_CASH, 1_000)]},
@@ -179,7 +180,7 @@ def test_each_side_reads_its_own_code_for_a_hold(world: World) -> None:
 @pytest.mark.parametrize(
     ("legs", "seller", "buyer", "why"),
     [
-        (dvp(quantity=5_000), "LACK", "CLAC", "alice lacks 4,000 DE0005140008@CSDC"),
+        (dvp(quantity=5_000), "LACK", "CLAC", f"alice lacks 4,000 {BOND_LABEL}"),
         (dvp(price=200_000_00), "CMON", "MONY", "bob lacks 199,500.00 CNY@ICBC"),
     ],
 )
@@ -202,9 +203,9 @@ def test_who_has_enough_by_now_is_not_said_to_lack_anything(world: World) -> Non
     funding, other = Issue(BOND, ALICE, 4_000), copy(world)  # The next block would retry the trade.
     other.do(funding, "issuer")
     told = reasons(other, trade)
-    assert (told.why, told.short) == ("alice lacked DE0005140008@CSDC, but now has enough", ())
+    assert (told.why, told.short) == (f"alice lacked {BOND_LABEL}, but now has enough", ())
     world.do([funding, Transfer(BOB, ALICE, CASH, world.free("bob", CASH))], "issuer", "bob")
-    assert reasons(world, trade).why.startswith("alice lacked DE0005140008@CSDC, but now has enough; bob lacks ")
+    assert reasons(world, trade).why.startswith(f"alice lacked {BOND_LABEL}, but now has enough; bob lacks ")
 
 
 def test_an_order_and_a_rule_are_named(world: World) -> None:

@@ -26,6 +26,10 @@ READERS = {"carla": "Carla", "dan": "Dan", "ben": "Alder", "birch": "Birch", "cs
 """The party of each directory."""
 KNOWN = {"alder": {"Carla"}, "ben": {"Carla"}, "carla": {"Carla"}, "birch": {"Dan"}, "dan": {"Dan"}, "csd": {*BROKERS}}
 SHARE, BOND = "DE0007164600", "DE0001102580"
+COUNTERPARTIES = """return [...document.querySelectorAll("main table")].flatMap((table) => {
+    const at = [...table.tHead.rows[0].cells].findIndex((cell) => cell.textContent.startsWith("Counterparty"));
+    return at < 0 ? [] : [...table.tBodies[0].rows].map((row) => row.cells[at].innerText);
+})"""
 HEADER = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
 
 
@@ -145,6 +149,7 @@ def test_pages_name_the_accounts_that_their_reader_may_know(day, driver):
             queries += [
                 f"?work={party}&only={queue}" for queue in sized(["open"], full=["open", "breaks", "approvals"])
             ]
+            queries.append("?trades")
             queries += [f"?instruction={each['id']}" for each in trades[: sized(1, full=None)]]
             if FULL_SIZE:
                 queries += [f"?decisions={party}", f"?instrument={SHARE}@CSD", *(f"?member={x}" for x in accounts)]
@@ -153,8 +158,13 @@ def test_pages_name_the_accounts_that_their_reader_may_know(day, driver):
                 page.go(query)
                 page.picture(f"customers-{reader}-{number}")
                 assert not re.search("failed|undefined", page.text()), (reader, query)
+                if query == "?trades":
+                    assert all(f"{BROKERS[customer]}/{customer}" in page.text() for customer in KNOWN[reader])
                 if query.endswith("only=open") and party in BROKERS:
                     assert f"Ask your broker: {BROKERS[party]}" in page.text()
+                if party in BROKERS and query.endswith("only=open"):
+                    others = {each.split()[0] for each in page.run(COUNTERPARTIES)}
+                    assert others == set(BROKERS.values()) - {BROKERS[party]}
                 read += (text := page.run("return document.querySelector('main').innerText"))
                 faults += [f"{query[:24]}: {line}" for line in day.faults(reader, text)]
             assert all(f"{BROKERS[customer]}/{customer}" in read for customer in KNOWN[reader])

@@ -94,7 +94,7 @@ def test_a_trade_shows_in_its_block_and_on_a_page_of_its_own(page: Page, objects
 def test_a_failed_instruction_says_why_who_lacks_what_and_what_can_be_done(page: Page, objects: dict[str, str]) -> None:
     page.open(f"?instruction={objects['instruction']}")
     told = page.text(".notice")
-    assert "broker-3 lacks 500,000 CND100000017@CSDC" in told
+    assert re.search(r"broker-3 lacks 500,000 .+ \(CND100000017@CSDC\)", told)
     assert "needs 1,500,000 CND100000017@CSDC, has 1,000,000 available" in told
     assert "Obtain or borrow the missing securities" in told
     assert page.text(".timeline .failed").startswith("Locked")

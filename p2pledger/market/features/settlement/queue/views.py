@@ -11,11 +11,11 @@ from p2pledger.market.holdings.due import DueItem
 from p2pledger.market.reading.access import Reading
 
 
-def priority_text(read: Reading, principal: bytes) -> str:
+def priority_text(read: Reading, principal: bytes, *, names_customers: bool = False) -> str:
     """Name the accounts that have given a trade high priority, as far as the reader may read them."""
     queued = queued_trade(read.books, principal)
     setters = filter(read.scope.may_read, queued.urgent_for if queued else ())
-    names = " and ".join(dict.fromkeys(map(read.called, setters)))
+    names = " and ".join(dict.fromkeys(map(read.called if names_customers else read.owner_text, setters)))
     return f"high priority for {names}" if names else ""
 
 

@@ -164,7 +164,14 @@ def _pair_accounts(read: Reading, statement: Statement) -> Pairing:
     for sides in groups.values():
         affirmed = affirmed_rivals(books, sides[0][1])
         if waiting := groups.get(rival_group(sides[0][1], reverse=True)):
-            rivals |= _nearest_in_quantity(sides, [x for x in waiting if x[0] not in pairs] or waiting)
+            stated = dict((*sides, *waiting))
+            for key, rival in _nearest_in_quantity(sides, [x for x in waiting if x[0] not in pairs] or waiting):
+                # An instruction in a break is no rival of a side that is not even a near match.
+                is_remote = key not in pairs and rival in pairs and distance(stated[key], stated[rival]) is None
+                if not (is_remote and read.place.has(Gate.FIRMS_MATCH) and require_instruction(books, key).is_side):
+                    rivals[key] = rival
+                elif affirmed:
+                    rivals[key] = next(iter(affirmed))
         elif affirmed:
             rivals |= dict.fromkeys(dict(sides), next(iter(affirmed)))
         for day in {row.trade_day for row in affirmed.values() if row}:

@@ -30,7 +30,7 @@ def place_of_trade(read: Reading, fields: Fields) -> PlaceOfTrade:
     venue = trade.place_of_trade or row.place_of_trade
     status, other = place_status(read.books, read.place, identifier, row)
     is_otc = not venue and trade.otc and (not trade.pair or require_instruction(read.books, trade.pair).otc)
-    return PlaceOfTrade(venue, read.called(venue) if venue else "", is_otc, status, other)
+    return PlaceOfTrade(venue, read.owner_or_digits(venue) if venue else "", is_otc, status, other)
 
 
 def place_status(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:

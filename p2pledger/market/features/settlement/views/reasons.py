@@ -55,8 +55,8 @@ from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.names import AssetKind, asset_text
-from p2pledger.primitives.responses.views import SideLine
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.responses.views import ShortLine, SideLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 
@@ -141,7 +141,7 @@ class Standing:
         """The explanation, such as ``the amounts differ, 10,125.50 against 10,152.50``, with its own value first.
 
         It is empty if there is nothing to say. A move from a closed day is always stated, so that nobody takes it for a
-        fail.
+        fail. Gateways pass it on to the other firm, so it never names a customer.
         """
         priority = priority_text(self._read, self._principal) if self._row.is_open else ""
         return "; ".join(filter(None, (self._reason.sentence, self._parts_text(), moved_text(self._row), priority)))
@@ -190,7 +190,7 @@ class Standing:
     def sides(self) -> tuple[SideLine, ...]:
         """Return the reason code as each participant sees it."""
         accounts = [account for account, _ in participants_of(self._read.books, self._principal)]
-        return tuple(SideLine(account, self._read.owner_text(account), self.code(account)) for account in accounts)
+        return tuple(SideLine(account, self._read.owner_or_digits(account), self.code(account)) for account in accounts)
 
     @cached_property
     def legs(self) -> list[LegRow]:
@@ -269,13 +269,16 @@ class Standing:
         short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._principal, trade))
         who = self._read.owner_text(leg.giver)
         liable = [line for line in short if (line.account, line.asset) == (leg.giver, leg.asset)]
-        told = lacks_text(liable[0]) if liable else f"{who} lacked {asset_text(leg.asset)}"
+        told = self._lacks_text(liable[0]) if liable else f"{who} lacked {self._read.labels.asset(leg.asset)}"
         if not liable and self._read.scope.may_read(leg.giver, leg.asset):
             told += ", but now has enough"
-        told += "".join(f"; {lacks_text(line)}" for line in short if line not in liable)
+        told += "".join(f"; {self._lacks_text(line)}" for line in short if line not in liable)
         if cause := _without_leg(row.rule):
             told += f" ({cause})"
         return _Reason(str(row.reason), told, (leg.giver,))
+
+    def _lacks_text(self, line: ShortLine) -> str:
+        return lacks_text(line, self._read.labels.asset(line.asset))
 
     def _unmatched(self) -> _Reason:
         """Return why an instruction is unmatched: how the counterparty's instruction differs, if there is one."""
@@ -322,7 +325,7 @@ class Standing:
                         return ""
                     decimals = self._read.decimals(one.asset)
                     return _against(amount_text(one.amount, decimals), amount_text(two.amount, decimals))
-        one_text, other_text = _assets_text(ours), _assets_text(others)
+        one_text, other_text = _assets_text(self._read, ours), _assets_text(self._read, others)
         if one_text == other_text:
             return f": {one_text} has another deliverer or receiver"
         return _against(one_text, other_text)
@@ -346,8 +349,8 @@ def _against(mine: str, theirs: str) -> str:
     return f", {mine} against {theirs}"
 
 
-def _assets_text(legs: Sequence[LegRow]) -> str:
-    return " and ".join(dict.fromkeys(asset_text(leg.asset) for leg in legs)) or "none"
+def _assets_text(read: Reading, legs: Sequence[LegRow]) -> str:
+    return " and ".join(dict.fromkeys(read.labels.asset(leg.asset) for leg in legs)) or "none"
 
 
 def _leg_of(rule: str) -> int | None:

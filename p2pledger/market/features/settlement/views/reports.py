@@ -230,7 +230,9 @@ def _cover_tasks(
         lacks = shortfall_text(read, giver, asset, needed - available)
         last = f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
         cure = _other_cure(read, identifier, giver)
-        sentence = "; ".join(filter(None, (f"{lacks} for {about}", cure, priority_text(read, identifier), last)))
+        sentence = "; ".join(
+            filter(None, (f"{lacks} for {about}", cure, priority_text(read, identifier, names_customers=True), last))
+        )
         yield TaskLine("cover", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
 
 

@@ -57,7 +57,7 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
     key = subject_of(books, identifier, row)
     equal = doubted_trade(books, read.place, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
     if row.venue:
-        sentence = f"it waits for the report of {read.called(row.venue)}"
+        sentence = f"it waits for the report of {read.owner_text(row.venue)}"
         if equal:
             sentence += f"; if it is the equal trade {equal.hex()[:16]}, correct its reference, accounts or charges"
         return Wait("CMIS", sentence, "correct_instruction" if equal else "")

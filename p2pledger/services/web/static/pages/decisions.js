@@ -16,11 +16,11 @@ export default async function ({ id, parameters, signal }) {
   const load = () => get(`${path}/decisions`, { after: parameters.get("after") });
   const [party, first, ...scripts] = await Promise.all([get(path), load(), ...EXTENSIONS.map(scriptOf)]);
   const script = (line) => scripts[EXTENSIONS.indexOf(deciding(line.task))];
-  const hasForms = (line) => mayAnswer() && script(line).decisionForms;
+  const hasForms = (line) => mayAnswer() && line.answers.length > 0 && script(line).decisionForms;
   const controls = (line) => (hasForms(line) ? forms(script(line), line, party.account) : line.answers.map(answer));
-  const name = party.name || id;
+  const name = party.account_label || party.name || id;
   const view = ({ lines, time: now, next }) => [
-    !lines.every(hasForms) && h("p", { class: "why how" }, t("decision.how")),
+    lines.some((line) => line.answers.length > 0 && !hasForms(line)) && h("p", { class: "why how" }, t("decision.how")),
     lines.length ? h("div", { class: "sections" }, lines.map((line) => decision(line, script(line).decisionSubject(line), controls(line), now, party))) : block("", empty(t("decision.none"))),
     next && h("p", {}, link(address("decisions", id, { after: new URL(next, location.href).searchParams.get("after") }), t("table.more"))),
   ];

@@ -2,7 +2,7 @@
 
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, block as blockLink, instruction, link, namedAsset, text } from "../links.js";
+import { account, block as blockLink, instruction, link, namedAsset, partyLabel, text } from "../links.js";
 import { address } from "../address.js";
 import { block, empty, following, heading, mark, record, table, timeline } from "../parts.js";
 import { instructionState, isOpen, needsSomebody } from "../states.js";
@@ -78,7 +78,7 @@ function steps({ line, participants, expires_at }, moments, why) {
   const isMatched = line.matching === "matched";
   const isLocked = moment.irrevocable?.height > 0;
   const isFinal = moment.final?.height > 0;
-  const waiting = participants.filter((each) => !each.affirmed).map((each) => each.account_label ?? each.name).join(", ");
+  const waiting = participants.filter((each) => !each.affirmed).map((each) => each.account_label ?? partyLabel(each.name)).join(", ");
   const last = isOpen(line) || isFinal
     ? step("final", isFinal, {
       stuck: line.settlement === "failing" && isLocked,

@@ -8,9 +8,9 @@ import { lookUp } from "../signing/description.js";
 import { instructionState } from "../states.js";
 import { language, said, t, time } from "../words.js";
 
-/** Names a party's own instructions by its own references, on this page and the following ones. */
+/** Names a party's own instructions by its own references, and others that have no common one by their senders', on this page and the following ones. */
 export async function withOwnReferences({ rows, more, ...page }, party) {
-  const terms = await lookUp("instructions", rows.filter(({ line }) => party.accounts.includes(line.by) || line.by_owner === party.name).map(({ line }) => line.id));
+  const terms = await lookUp("instructions", rows.filter(({ line }) => !line.reference || party.accounts.includes(line.by) || line.by_owner === party.name).map(({ line }) => line.id));
   const named = rows.map((row) => ({ ...row, line: { ...row.line, reference: terms.get(row.line.id)?.own_reference || row.line.reference } }));
   return { ...page, rows: named, more: more && (async () => withOwnReferences(await more(), party)) };
 }

@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { get, token } from "../api.js";
 import { h } from "../dom.js";
-import { account, accounts, asset, link, sentence, short, text } from "../links.js";
+import { account, accounts, link, namedAsset, sentence, short, text } from "../links.js";
 import { allPages, block, empty, figures, heading, pages, record, table } from "../parts.js";
 import { answerForm, choiceField, keyNotice, mayAnswer, numberField } from "../signing/answer.js";
 import { unitsOf } from "../signing/operations.js";
@@ -20,7 +20,7 @@ const price = (line) => [amount(line.final_price || line.price), !line.final_pri
 const offeringLink = (line) => link(address("offering", line.offering), text(line.registration));
 
 const offeringTerms = (line) => [
-  [t("board.security"), asset(line.security)],
+  [t("board.security"), namedAsset(line, "security")],
   [t("board.quantity"), amount(line.quantity)],
   [t("board.price"), price(line)],
   [t("offering.method"), said("allotment", line.method)],
@@ -34,6 +34,12 @@ async function ownBusiness(offering = "") {
   const own = token() ? await get("own-parties") : { parties: [] };
   const lists = await Promise.all(own.parties.map((investor) => allPages("views/subscriptions", { offering, investor })));
   return { parties: own.parties.map((each, place) => [each, own.parties_names[place]]), subscriptions: lists.flatMap(({ rows }) => rows) };
+}
+
+/** Returns a party's invitation to an offering, if it cannot subscribe until its broker has paid it. */
+async function waitForBroker(party, offering) {
+  const { lines } = await get(`parties/${party}/decisions`);
+  return lines.find(({ task, answers }) => task.what === "subscribe" && task.reference === offering && !answers.length);
 }
 
 /** `investors` are [account, name] pairs. Without a price, a bid in an auction is non-competitive. */
@@ -75,7 +81,9 @@ export default async function ({ page, id }) {
   const line = await get("views/offering", { offering: id });
   const campaign = line.is_campaign && await get("views/campaign", { campaign: id });
   const own = await ownBusiness(line.offering);
-  const investors = own.parties.filter(([party]) => party !== line.by);
+  const others = own.parties.filter(([party]) => party !== line.by);
+  const waits = await Promise.all(others.map(([party]) => line.status === "open" && waitForBroker(party, line.offering)));
+  const investors = others.filter((_, place) => !waits[place]);
   const money = (label, value) => [label, number(value), line.money];
   return {
     title: `${kindOf(line)} ${line.registration}`,
@@ -90,6 +98,7 @@ export default async function ({ page, id }) {
       ]),
       h("div", { class: "sections" },
         mayAnswer() && line.status === "open" && investors.length > 0 && block(t("act.subscribe"), subscribeForm(line, investors), { wide: true }),
+        waits.filter(Boolean).map(({ task }) => block(t("task.ask_broker"), h("p", {}, sentence(task.sentence)), { wide: true })),
         subscriptionBlock(own.subscriptions),
         block(t("terms"), record([[t("issuer"), account(line, "by")], ...offeringTerms(line), [t("offering.withdraw_until"), minute(line.withdraw_until_at)]])),
         block(t("offering.conditions"), record([

@@ -3,7 +3,7 @@
 import { address, go, here } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { asset, link, namedAsset, reference, short, text } from "../links.js";
+import { asset, link, namedAsset, partyLabel, reference, short, text } from "../links.js";
 import { dayChooser, empty, failure, heading, mark, pages, section, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
 
@@ -19,7 +19,7 @@ export default async function ({ page, id, parameters, signal }) {
 }
 
 /** Reports name a party by its name, or by its account where it has none. */
-const party = (name) => link(address("member", name), /^[0-9a-f]{64}$/.test(name) ? short(name) : text(name));
+const party = (name, label) => link(address("member", name), /^[0-9a-f]{64}$/.test(name) ? short(name) : text(label || partyLabel(name)));
 const figure = (field, write = amount) => ({ head: t(`report.${field}`), cell: (line) => (line[field] === null ? "–" : write(line[field])), number: true });
 const worth = () => ({ head: t("report.value"), cell: (line) => (line.value === null ? "–" : amount(line.value, line.money)), number: true });
 
@@ -32,8 +32,8 @@ const tradeTable = ({ rows, more }) =>
       { head: t("time"), cell: (line) => [["book", "sale", "allotment"].includes(line.way) ? link(address("block", line.height), time(line.time)) : reference(line.way === "instruction" ? line.way : "transaction", line.id, time(line.time)), h("span", { class: "why" }, text(line.reference))] },
       { head: t("venue"), cell: (line) => (line.venue ? party(line.venue) : t("report.direct")) },
       { head: t("asset"), cell: (line) => namedAsset(line, "security") },
-      { head: t("report.seller"), cell: (line) => party(line.seller) },
-      { head: t("report.buyer"), cell: (line) => party(line.buyer) },
+      { head: t("report.seller"), cell: (line) => party(line.seller, line.seller_label) },
+      { head: t("report.buyer"), cell: (line) => party(line.buyer, line.buyer_label) },
       figure("quantity"),
       figure("price"),
       worth(),

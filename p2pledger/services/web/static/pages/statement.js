@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, block as blockLink, link, reference, text } from "../links.js";
+import { account, block as blockLink, link, partyLabel, reference, text } from "../links.js";
 import { dayChooser, empty, heading, mark, section, table } from "../parts.js";
 import { amount, said, t, time } from "../words.js";
 import { obligationTable } from "./obligations.js";
@@ -23,7 +23,7 @@ export default async function ({ id, parameters }) {
 
 const cause = (line) => (line.business_cause ? said("cause", line.business_cause) : line.what);
 
-const counterparty = (name, labels) => (/^[0-9a-f]{64}$/.test(name) ? account({ account: name, account_label: labels[name] }) : text(name));
+const counterparty = (name, labels) => (/^[0-9a-f]{64}$/.test(name) ? account({ account: name, account_label: labels[name] }) : text(partyLabel(name)));
 
 /** The columns that say which balance a line belongs to. */
 const place = (balances, labels) => [

@@ -115,13 +115,17 @@ function labelled({ terms, theirs }, difference, side) {
 
 function tradeColumns(queue, party, assets) {
   const isOwn = (row, id) => party.accounts.includes(id) || row.actions.some((each) => each.account === id);
+  // A customer's side is instructed by the broker that keeps her sub-account.
+  const isByOwnBroker = ({ line, terms }) => terms.legs.some((leg) =>
+    ["giver", "taker"].some((end) => party.accounts.includes(leg[end]) && leg[`${end}_owner`] && leg[`${end}_owner`] === (line.by_name ?? line.by_owner)));
+  const otherSide = (row) => (isOwn(row, row.line.by) || (isByOwnBroker(row) && !isOwn(row, row.line.counterparty)) ? "counterparty" : "by");
   const legLine = (row, leg) => h("div", { class: "leg" },
     h("small", {}, isOwn(row, leg.giver) ? t("work.deliver") : isOwn(row, leg.taker) ? t("work.receive") : [account(leg, "giver"), " → ", account(leg, "taker")]), " ", amount(leg.amount, leg.asset));
   const customers = ({ terms }) => [...new Set(terms.legs.flatMap((leg) => [leg.giver_label, leg.taker_label]))].filter(Boolean).slice(0, 4).map((label) => h("span", { class: "why" }, text(label)));
   const values = (side) => ({ head: t(`work.${side}`), number: true, cell: (row) => row.differences.map((each) => h("div", { class: side }, text(visible(labelled(row, each, side))))) });
   return [
     { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.queues.includes("affirm") && !isOwn(row, row.line.by) && h("span", { class: "why" }, t("work.their_reference")), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held"))), row.broker && h("span", { class: "why" }, said("task", "ask_broker"), ": ", account(row.broker, "signer"))] },
-    { head: t("counterparty"), cell: (row) => [account(row.line, isOwn(row, row.line.by) ? "counterparty" : "by"), row.theirs && h("span", { class: "why" }, text(nameOf(row.theirs)))] },
+    { head: t("counterparty"), cell: (row) => [account(row.line, otherSide(row)), row.theirs && h("span", { class: "why" }, text(nameOf(row.theirs)))] },
     { head: t("field.legs"), cell: (row) => [row.terms.legs.slice(0, 4).map((leg) => h("div", {}, securityName(leg.asset, assets))), row.terms.legs.slice(0, 4).map((leg) => legLine(row, leg)), row.terms.legs.length > 4 && "…", customers(row)] },
     { head: t("trade.price"), number: true, cell: (row) => priceOf(splitLegs(termsOf(row.terms).legs, assets) ?? {}, assets) },
     { head: t("settle_day"), cell: (row) => text(row.line.settle_day) },

@@ -152,7 +152,7 @@ export class Description {
     return h("div", { class: "movements" }, legs.map((leg) => {
       const former = (formerLegs || []).filter((each) => ["giver", "taker", "asset"].every((name) => each[name] === leg[name]));
       return h("div", {}, this.#account(leg.giver), " → ", this.#account(leg.taker), " ",
-        former.length === 1 && former[0].amount !== leg.amount && [h("del", {}, this.#amount(former[0].amount, leg.asset)), " "], this.#amount(leg.amount, leg.asset), " ", securityName(leg.asset, this.assets));
+        former.length === 1 && former[0].amount !== leg.amount && [h("del", {}, this.#amount(former[0].amount, leg.asset)), " "], this.#namedAmount(leg.amount, leg.asset));
     }));
   }
 
@@ -161,12 +161,18 @@ export class Description {
     const isAuction = offering.method.endsWith("auction");
     const price = fields.price || unitsOf((isAuction ? offering.max_price : offering.price) || "0", 8);
     const cost = decimalOf(fields.quantity * price, 8 + this.assets.get(offering.security).decimals).replace(/(\.\d\d\d*?)0+$/, "$1");
-    return h("div", { class: "movements" }, this.#amount(fields.quantity, offering.security), " ", securityName(offering.security, this.assets),
+    return h("div", { class: "movements" }, this.#namedAmount(fields.quantity, offering.security),
       price > 0n && [" · ", t("trade.cost"), " ", amount(cost, offering.money)]);
   }
 
   #account(id) {
     return account({ ...this.accounts.get(id), account: id });
+  }
+
+  /** Shows an amount. A security has its name before its code. */
+  #namedAmount(units, asset) {
+    const name = securityName(asset, this.assets);
+    return name ? [amount(decimalOf(units, this.assets.get(asset).decimals)), " ", name, ` (${asset})`] : this.#amount(units, asset);
   }
 
   #amount(units, asset = "") {
