@@ -256,3 +256,43 @@ def test_the_inviter_pays_her_fees(tmp_path, p2pledger):
         report = import_market_sync(write_parties(tmp_path, "Ida", made.values["member_key"]), cluster.directory)
         done = p2pledger("node", "join", report.invitations["Ida"], "-d", tmp_path / "ida", "--json")
         assert done.values["registration"] == "complete"
+
+
+def test_she_refuses_a_shared_account_that_the_inviter_has_already_registered(network):
+    name, theirs = "Eve", keypair(network.cluster, NODE)
+    hers = new_key(network, name).public_key.hex()
+    made = network.do("open", opener=NODE, policy=f"1 of {theirs.public_key.hex()}, {hers}").made
+    file = forge(network, name, made, registration(network, name, made))
+    network.admin.submit(registration(network, name, made).sign(theirs)).check()
+    done = join(network, name, file)
+    assert done.code != 0
+    assert "a key other than yours" in done.talk + done.data
+
+
+def test_a_page_tells_a_party_from_the_sub_account_that_it_imitates(network):
+    """The pages show ``account_label``, or else ``account_name``."""
+    network.register("broker-1-Carla")
+    key = KeyFile.load(network.folder / "broker-1-Carla" / "keys" / "broker-1-Carla.json").keypair
+    draft = registration(network, name := "broker-1/Carla", "broker-1-Carla")
+    network.web.reach(network.admin.submit(draft.sign(key).sign(keypair(network.cluster, NODE))).check().height)
+    token = bearer(network.web, keypair(network.cluster, "CSRC"), "CSRC")
+    lines = network.web.get(f"instruments/{CASH}/holders", **token)["lines"]
+    assert [line["account_label"] for line in lines if line.get("account_name") == name] == [f'"{name}"']
+
+
+def test_a_broker_waits_for_the_depositorys_invitation(network):
+    depository = office_of(network, NODE)
+    broker, key = office_of(network, "broker-4"), new_key(network, "Lea").public_key.hex()
+    (parties := network.folder / "lea.csv").write_text(
+        f"name,roles,country,sponsor,public_key,broker\nLea,investor,DE,{NODE},{key},broker-4"
+    )
+    file = import_market_sync(parties, depository).invitations["Lea"]
+    early = import_market_sync(parties, broker)
+    assert (early.ok, early.tables["parties"].waiting, early.invitations) == (True, 1, {})
+    assert f"Lea has yet to accept the invitation of {NODE}" in early.warnings[0]
+    assert not [each for each in network.admin.drafts("broker-4") if each.line.about[0] == "register_party"]
+    assert join(network, "Lea", file).values["registration"] == "complete"
+    for directory in depository, broker:
+        report = import_market_sync(parties, directory)
+    assert report.is_complete
+    network.run("holdings", "broker-4/Lea", "-d", broker)

@@ -112,6 +112,8 @@ class Spelling:
         self._dotted_orders = Counter[str]()
         self._has_late_date_cell = False
         self._mark = self._order = ""
+        self.warning = ""
+        """Names the first dotted date that was read day first although the table's other dates have the month first."""
 
     def observe_number(self, cell: Cell) -> None:
         if not isinstance(cell, str) or cell.isdecimal():
@@ -239,6 +241,10 @@ class Spelling:
                 )
                 raise ValueError(f"{why}. If {text[:10]} is right, give --dates")
         day = self._day(text, readings, note if note in _FIRST else self._order_of(text))
+        if note not in _FIRST and self._order == "mdy" and readings.get("mdy", day) != day and not self.warning:
+            self.warning = (
+                f"{text} is read as {day}, but other dates have the month first. If it has too, give --dates mdy"
+            )
         zone = zone or note * (note not in _FIRST)
         if not zone or not clock:  # Midnight is how spreadsheets write a date.
             return day

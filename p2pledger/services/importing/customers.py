@@ -7,17 +7,31 @@ customer, and the ledger refuses a second sub-account of the same customer.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
 
 from p2pledger.client.api.client import Outcome, RequestFailed
-from p2pledger.client.api.sub_accounts import find_sub_accounts
+from p2pledger.client.api.sub_accounts import find_all_sub_accounts, find_sub_accounts
 from p2pledger.market.conditions.parties import Owner, PartyAccount
 from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, RegisterAccount, Role, Tier
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal, salt_of
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
+
+_MAX_CHECKED: Final = 100
+
+
+async def warn_of_own_accounts(market: Market, traders: Iterable[bytes]) -> list[str]:
+    """Warn if trades name the own account of a customer who has a sub-account at the importing broker."""
+    brokers = [each for each in market.own[:1] if Role.DEPOSITORY not in market.parties[each].roles]
+    investors = sorted(each for each in traders if market.is_investor(each) and each not in market.absent)
+    pairs = {f"{x.hex()}/{y.hex()}": (x, y) for x in brokers for y in investors[:_MAX_CHECKED] if x != y}
+    for text, found in (await find_all_sub_accounts(market.client, pairs)).items() if pairs else ():
+        if found:
+            broker, customer = map(market.name, pairs[text])
+            return [f"a trade uses the own account of {customer}. For the sub-account, write {broker}/{customer}"]
+    return []
 
 
 class _Customer(NamedTuple):

@@ -32,6 +32,7 @@ from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.importing.market import Market, description_key, require_same, units
 from p2pledger.services.importing.sending import Job, salt_of
 from p2pledger.services.importing.staging import BadCell, Row, Staging
+from p2pledger.services.importing.vocabulary import CURRENCY_CODES
 
 UNCLASSIFIED: Final = "MMXXXX"
 """The CFI code of an instrument of no stated class: category M, others (ISO 10962)."""
@@ -54,6 +55,7 @@ class Descriptions:
         self._market, self._staging, self._today = market, staging, market.now_ms // DAY_MS
         self.jobs: list[Job] = []
         self._accreditors: dict[bytes, bytes] = {}
+        self._currencies: set[str] = set()
         self._defaulted: set[str] = set()
         self._is_needed: bool | None = None
         self._undescribed: list[bytes] = []
@@ -87,6 +89,7 @@ class Descriptions:
         signers = tuple(dict.fromkeys((keeper, line.issuer)))
         self.jobs.append(Job(row, salt_of("description", asset), operations, signers, (asset, line.issuer)))
         self._defaulted |= _DEFAULTS.keys() - cells.keys()
+        self._currencies.add(describe.currency)
         market.add_description(describe)
         return True
 
@@ -152,6 +155,9 @@ class Descriptions:
             more = f" and {len(issuers) - 5:,} more" * (len(issuers) > 5)
             until = day_text(self._today + ACCREDITATION_DAYS)
             yield f"the import accredits {', '.join(issuers[:5])}{more} to issue until {until}"
+        known = CURRENCY_CODES | {asset_text(each).partition("@")[0] for each in self._market.assets}
+        if unknown := sorted(self._currencies - known):
+            yield f"neither ISO 4217 nor the ledger has the currency {', '.join(unknown[:5])}"
         if self._undescribed:
             more = f" and {len(self._undescribed) - 1:,} more" * (len(self._undescribed) > 1)
             yield (

@@ -16,6 +16,7 @@ from p2pledger.services.importing.vocabulary import (
     CHARGE,
     CLASSIFIER,
     CURRENCY_CODES,
+    CURRENCY_WORDS,
     DESCRIBES,
     FACE_OR_UNITS,
     GROSS,
@@ -24,6 +25,7 @@ from p2pledger.services.importing.vocabulary import (
     LOTS,
     NET,
     NO_UNIT,
+    NOMINAL,
     PERCENT,
     PLACE_OF_TRADE,
     QUANTITY_NOTATIONS,
@@ -113,6 +115,7 @@ class Layout:
         self._by_position = {int(key[1:]) - 1: meaning for key, meaning in given.items() if _POSITION.fullmatch(key)}
         self._by_name = {key_of(key): meaning for key, meaning in given.items() if not _POSITION.fullmatch(key)}
         table, self.headings = self._choose_table()
+        self._rival = self._find_rival(table)
         self.names += [""] * (len(self.headings) - len(self.names))
         self.places = _columns(table, self.headings)
         """The position of each column in a row."""
@@ -164,17 +167,22 @@ class Layout:
         """Return the position of the column that a mapping names."""
         return next(iter(self._find_all(key)), None)
 
+    @property
+    def lacks_mapped_column(self) -> bool:
+        """Whether the table gives a required column under another header than the mapping names."""
+        return bool(self._unmapped_header(self.table, self.headings))
+
     def misfit(self) -> str:
         """Return why a table should not take the mapping's defaults or scale, if it does and may be another kind."""
         format = self._format
-        if self.fits_mapping or self.missing:
+        if self.fits_mapping or self.missing or self._rival:
             return ""
         unmapped = self._unmapped_header(self.table, self.headings)
         if self.table == format.table:
             if not unmapped:
                 other = self._read_as_other_table()
                 return f"it may be a table of {self.table}, or of {other[0]}" if other else ""
-            if self._missing(self.table, self.headings, has_defaults=False):
+            if self._may_hold_terms() and self._missing(self.table, self.headings, has_defaults=False):
                 return f"the mapping's defaults are for a table with another header than {unmapped[:60]!r}"
         for name in format.scale if unmapped or format.table else ():
             at = self.places.get(name)
@@ -182,6 +190,14 @@ class Layout:
                 if not (self.headings[at].unit.power or LOTS.search(self.names[at])):
                     return f"the mapping's scale is for a table with another header than {self.names[at][:60]!r}"
         return ""
+
+    def _may_hold_terms(self) -> bool:
+        """Return whether the quantity of holdings is under a header of instruments, such as ``Face Value``."""
+        if self.table != "holdings" or self.headings[at := self.places["quantity"]].is_mapped:
+            return False
+        return (
+            bool(NOMINAL.search(self.names[at])) or _known_heading("instruments", self.names[at]).meaning != UNDECIDED
+        )
 
     def _find_all(self, key: str) -> list[int]:
         if _POSITION.fullmatch(key):
@@ -209,6 +225,9 @@ class Layout:
         if "table" in self.missing:
             yield "", 'the table may list trades or opening holdings. Set table = "trades" or "holdings" in a mapping'
             return
+        if self._rival:
+            how = f"For {self.table}, name its headers under [columns]. For {self._rival}, import it with no mapping"
+            yield "", f"it may be a table of {self.table}, or of {self._rival}. {how}"
         format = self._format
         lot_size = format.defaults.get("lot_size")
         maps_held_lots = self.table == format.table == "holdings" and lot_size is not None
@@ -255,10 +274,11 @@ class Layout:
         if stated := self._format.table:
             headings = self._read(stated)
             if other := self._read_as_other_table():
-                is_template = all(each.name in self.names for each in TABLES[other[0]] if each.is_required)
+                is_template = all(name in COLUMNS[other[0]] for name in self.names if name)
                 is_mapped = any(each.is_mapped and each.meaning == "quantity" for each in headings)
-                lacks_columns = self._missing(stated, headings) or self._unmapped_header(stated, headings)
-                if lacks_columns or self._by_position or (is_template and not is_mapped):
+                if self._missing(stated, headings) or (not is_mapped and is_template):
+                    return other
+                if self._by_position and _columns(*other).keys() <= _identifying(other[0]):
                     return other
             return stated, headings
         readings = {table: self._read(table) for table in TABLES}
@@ -269,6 +289,15 @@ class Layout:
 
         table = max(TABLES, key=fit)
         return table, readings[table]
+
+    def _find_rival(self, table: str) -> str:
+        """Return another kind of table that fits the header, if the mapping's table fits it only by a guess."""
+        if table != self._format.table or not (other := self._read_as_other_table()):
+            return ""
+        is_mapped = any(each.is_mapped and each.meaning == "quantity" for each in self.headings)
+        has_template_names = all(each.name in self.names for each in TABLES[other[0]] if each.is_required)
+        is_in_doubt = self._by_position or self._unmapped_header(table, self.headings)
+        return other[0] if is_in_doubt or (has_template_names and not is_mapped) else ""
 
     def _read_as_other_table(self) -> tuple[str, list[Heading]] | None:
         """Return a table other than the mapping's of which the header has all required columns, and no others."""
@@ -328,7 +357,9 @@ class Layout:
             is_unused = known.meaning == "reference" and self._format.references == BY_CONTENT
             return Heading(DESCRIBES) if is_unused else known
         heading = Heading("amount" if meaning == NET_AMOUNT else meaning)
-        suffixes = (suffix for _, suffix in _splits(name) if not self._is_guessed_currency(table, name, suffix))
+        suffixes = (
+            suffix for _, suffix in _splits(name) if not self._is_guessed_currency(table, name, suffix, heading.meaning)
+        )
         heading = next(filter(None, (_with_suffix(table, heading, suffix) for suffix in suffixes)), heading)
         if meaning == NET_AMOUNT:  # Whatever the suffix calls it.
             heading = heading._replace(meaning="amount")
@@ -338,11 +369,13 @@ class Layout:
             heading = heading._replace(notation=NET, is_assumed=meaning != NET_AMOUNT and known.notation != NET)
         return heading._replace(is_mapped=True)
 
-    def _is_guessed_currency(self, table: str, name: str, suffix: str) -> bool:
+    def _is_guessed_currency(self, table: str, name: str, suffix: str, meaning: str) -> bool:
         """Return whether a mapped header ends in three capitals that are no known currency, and none is needed."""
-        if not _is_unknown_code(suffix):
+        if not _is_unknown_code(name, suffix):
             return False
-        meanings = {*self._by_name.values(), *self._by_position.values(), *self._format.defaults}
+        meanings = {*self._by_name.values(), *self._by_position.values()}
+        if meaning != "amount" or suffix == "NET" or not name.endswith((")", "]")):
+            meanings.update(self._format.defaults)  # A default must not replace the BTC of ``Paid (BTC)``.
         meanings.update(_known_heading(table, each).meaning for each in self.names if each)
         return "currency" in meanings or _is_last_word(name, suffix)
 
@@ -433,15 +466,17 @@ def _known_heading(table: str, name: str) -> Heading:
     if whole and not any(key_of(stem) == key_of(name) for stem, _ in splits):
         return Heading(*whole)
     for stem, suffix in splits:
-        if _is_unknown_code(suffix) and _is_last_word(name, suffix):
+        if _is_unknown_code(name, suffix) and _is_last_word(name, suffix):
             continue
         if key_of(stem) in known and (heading := _with_suffix(table, Heading(*known[key_of(stem)]), suffix)):
             return heading
     return Heading(*whole) if whole and "%" not in name else Heading(UNDECIDED)
 
 
-def _is_unknown_code(suffix: str) -> bool:
+def _is_unknown_code(name: str, suffix: str) -> bool:
     """Return whether a header's suffix would be read as a currency only because it has three capitals."""
+    if suffix in CURRENCY_WORDS:
+        return _is_last_word(name, suffix)
     return unit_of(suffix) == Unit((suffix,)) and suffix.isascii() and suffix not in CURRENCY_CODES
 
 

@@ -72,7 +72,7 @@ class Market:
         self.bad_names: set[str] = set()
         """The parties and instruments whose own rows have a problem."""
         self.own: list[bytes] = []
-        """The parties whose keys are in the directory: first the depositories, then the other founders."""
+        """The parties whose keys are in the directory: first depositories and other founders, last investors."""
         self.now_ms = self.rules_version = self.horizon_day = self.fee = 0
         self.reads_all = True
         self._names = Names()
@@ -123,7 +123,13 @@ class Market:
         named = (self._names.find_account(name) for name in self.remote.consortium.member_keys)
         own = [await self.read_policy(one) for one in dict.fromkeys(named) if one is not None and one in self.parties]
         own = list(filter(self.keys_of, own))
-        self.own = sorted(own, key=lambda one: ("depository" not in self.parties[one].roles, one not in founders))
+        self.own = sorted(
+            own, key=lambda x: ("depository" not in self.parties[x].roles, self.is_investor(x), x not in founders)
+        )
+
+    def is_investor(self, account: bytes) -> bool:
+        """Return whether an account is a party with no other role, such as a customer whose key its broker keeps."""
+        return account in self.parties and set(self.parties[account].roles) == {"investor"}
 
     async def _load_parties(self) -> None:
         self._names = await fetch_all_names(self.client)
@@ -137,15 +143,23 @@ class Market:
     async def find_clerks_firm(self, party: str) -> bool:
         """Find the party of local keys that are not named after it, and return whether they are too few to sign.
 
-        It is ``party``, the institution or a founder. ``own`` and ``keys_of`` then treat it as a local party.
+        It is ``party``, the institution or a founder. ``own`` and ``keys_of`` then treat it as a local party. The keys
+        of customers, which a broker may keep beside a clerk's, never stand in for the firm's.
         """
+        if not all(map(self.is_investor, self.own)) or self.find_party(party) in self.own:
+            return False
         names = party, self.remote.institution.card.name if self.remote.institution else ""
         await self.look_up(names)
         for account in filter(None, (*map(self.find_party, names), *(x.account for x in self.client.genesis.members))):
+            if account in self.own:
+                return False
             policy = Policy.decode((await self.client.party(account)).policy)
             if held := [key for key, _ in policy.keys if key in self.keypairs]:
-                self.own, self._signing[account] = [account], tuple(self.keypairs[key] for key in held)
-                return not policy.satisfied_by(held)
+                self._signing[account] = tuple(self.keypairs[key] for key in held)
+                if is_clerk := not policy.satisfied_by(held):  # A request carries only the firm's signature.
+                    self._signing |= dict.fromkeys(self.own, ())
+                self.own = [account] if is_clerk else [account, *self.own]
+                return is_clerk
         return False
 
     def add_party(self, line: DirectoryLine, keypair: Keypair | None) -> None:
@@ -240,7 +254,10 @@ class Market:
                 await self.look_up(pair)
             if all(map(self.find_party, pair)):
                 how = f"{pair[0]} imports the party with a column broker, or runs 'p2pledger account open-sub'"
-                raise BadCell(column, f"there is no sub-account {name!r} that you may see. To open it, {how}")
+                how = f"To open it, {how}"
+                if self.known_account(pair[0]) not in self.own:
+                    how = f"For another firm's customer in a trade, name only {pair[0]}. {how}"
+                raise BadCell(column, f"there is no sub-account {name!r} that you may see. {how}")
         similar = await self._similar_names(name) if self._needs_suggestion(name) else ()
         hint = _or_remedy(
             self._suggest(name, similar), "Add it to a table of parties, or run 'p2pledger party register'"

@@ -36,6 +36,7 @@ _DESCRIPTIVE: Final = re.compile(
     ".*(?:balance|saldo|余额|pnl|costbasis|listingexchange|subcategory|sector)"
     "|(?:剩余|库存|underlying|issuer|trader).*|(?:un)?reali[sz]ed.*|clos(?:e|ing)price|openclose(?:indicator)?"
     "|(?:is)?apiorder|(?:order|securityid|asset|instrument|commodity)type"
+    "|berater|advis[eo]r|filiale|branch|erfasst(?:um|am|von)|entered(?:at|on)"
 )
 """Running balances, results, and facts about the security or the order."""
 _REFERENCE: Final = re.compile(

@@ -129,13 +129,14 @@ class _Reader:
         self._ignored = {key_of(name) for name in format.ignore}
         self._count = 0
         self._has_mapped_table = False
-        self._misfits: list[tuple[int, int, str]] = []
+        self._misfits: list[tuple[int, int, str, bool]] = []
 
     def check_mapping(self) -> None:
         """Refuse the tables that would borrow the settings of a mapping which is evidently another table's."""
-        for source, line, cause in self._misfits if self._has_mapped_table else ():
-            how = "Import it separately, or name its headers under [columns] if the mapping is meant for it too"
-            self._staging.problem(source, line, "", f"{cause}. {how}")
+        how = "Import it without this mapping, or name its headers under [columns] if the mapping is meant for it"
+        for source, line, cause, lacks_mapped_column in self._misfits:
+            if lacks_mapped_column or self._has_mapped_table:
+                self._staging.problem(source, line, "", f"{cause}. {how}")
 
     def read(self, path: Path) -> None:
         source = self._staging.add_source(str(path))
@@ -245,7 +246,7 @@ class _Reader:
             self._staging.problem(source, header, column, cause)
         self._has_mapped_table |= layout.fits_mapping
         if misfit := layout.misfit():
-            self._misfits.append((source, header, misfit))
+            self._misfits.append((source, header, misfit, layout.lacks_mapped_column))
         proposals = Proposals(layout, self._format)
         rows = proposals.watch(rows)
         table = TableReader(self._staging, source, layout, self._format, is_csv=not sheet.sheet)

@@ -334,6 +334,7 @@ class RowReader:
             gross = None  # A column such as Total may repeat the net amount.
 
         charges, ignored, places = list[Number](), list[Number](), list[int]()
+        ignored_totals: list[Number] = []
         header = (
             layout.names[layout.places["accrued_interest"]] if interest and "accrued_interest" in layout.places else ""
         )
@@ -347,11 +348,14 @@ class RowReader:
                 basis = Decimal(gross[0]) if gross else Decimal(quantity) * Decimal(price[0] if price else 0)
                 ignored.append((plain_text(basis * Decimal(number[0]) / 100), "", 2))
             elif heading.meaning == IGNORE:
-                ignored.append(number)
+                (ignored_totals if _ALL_CHARGES.search(name) else ignored).append(number)
             else:
                 charges.append(number)
                 places.append(at)
                 header = header or name
+        # The total of charges that are paid separately must not explain an amount that includes them.
+        separate = sum(abs(Decimal(each[0])) for each in charges) if self._format.charges == "separate" else 0
+        ignored += [each for each in ignored_totals if not separate or abs(Decimal(each[0])) != separate]
         possible_totals, total_header = self._find_totals(charges, places)
         if amount_type == NET and self._format.charges:  # Whatever the setting, a total may explain a net amount.
             ignored += [charges[at] for at in possible_totals]

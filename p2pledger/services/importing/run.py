@@ -27,6 +27,7 @@ from p2pledger.services.importing.approvals import ApprovalSender
 from p2pledger.services.importing.booking import reference_salt
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.columns import TABLES
+from p2pledger.services.importing.customers import warn_of_own_accounts
 from p2pledger.services.importing.holdings import Holdings
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, SETTLED, Options
 from p2pledger.services.importing.invitations import write_invitations
@@ -111,7 +112,7 @@ async def import_market(
                     market = await _load_market(remote, client, staging)
                     if separate and not market.has_bookings:
                         raise InvalidInput("--separate needs rules version 8", hint="Leave it out", code="usage")
-                    is_clerk = not market.own and await market.find_clerks_firm(format.defaults.get("party", ""))
+                    is_clerk = await market.find_clerks_firm(format.defaults.get("party", ""))
                     sender = (ApprovalSender if is_clerk else Sender)(
                         market, staging, is_dry_run=dry_run, timeout_s=timeout_s
                     )
@@ -193,9 +194,10 @@ class _Run:
         await self._sender.load()  # Before the rows are looked up: a draft completed in between is not posted again.
         for table in (self._standing, holdings, trades):
             await table.check()
-        self._warn(*holdings.warnings(), *trades.places.warnings())
+        self._warn(*self._staging.warnings, *holdings.warnings(), *trades.places.warnings())
         await trades.unreferenced.compare(self._sender.drafted_trades())
         self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
+        self._warn(*await warn_of_own_accounts(market, {account for account, _ in trades.positions}))
         are_rows_readable = not self._staging.problem_count
         held = await self._steady(trades.search.all)
         is_reload = bool(self._staging.statuses()) or any(self._staging.discrepancies())

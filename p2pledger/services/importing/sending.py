@@ -63,7 +63,10 @@ def refusal(outcome: Outcome) -> str:
     """Return the text that explains why the ledger refused a row."""
     rule = f" ({outcome.rule})" * bool(outcome.rule)
     remedies = (text for code, words, text in _REMEDIES if code == outcome.code and words in outcome.rule)
-    return ". ".join([f"the ledger refused it: {reason_message(outcome.code).rstrip('.')}{rule}", *islice(remedies, 1)])
+    message = reason_message(outcome.code).rstrip(".")
+    if outcome.code == Reason.NOT_ACCREDITED and "no description" in outcome.rule:  # The code has two causes.
+        message = "This network issues only described securities"
+    return ". ".join([f"the ledger refused it: {message}{rule}", *islice(remedies, 1)])
 
 
 class Job(NamedTuple):

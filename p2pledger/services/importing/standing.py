@@ -7,13 +7,14 @@ import re
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
 from hashlib import sha256
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from p2pledger.client.access.keyfiles import KeyFile, key_path
-from p2pledger.client.api.client import AssetLine, Outcome
+from p2pledger.client.api.client import AssetLine, Outcome, RequestFailed
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
 from p2pledger.primitives.chain.transactions import Define, Open, Pay
 from p2pledger.primitives.keys import Keypair
@@ -31,9 +32,11 @@ from p2pledger.primitives.names import (
     opened_account_id,
     suggest_name,
 )
+from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.primitives.text.countries import ISO_COUNTRIES
 from p2pledger.primitives.text.prices import read_price
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.importing.customers import Customers
@@ -44,6 +47,7 @@ from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 from p2pledger.services.importing.vocabulary import FACE
 
 _MAX_DECIMALS: Final = 18
+_MAX_NAMED: Final = 10
 _INVITED_FEES: Final = 4
 """Accepting an invitation takes up to two operations. The rest allows for a second attempt, or a higher fee."""
 
@@ -56,6 +60,9 @@ class Standing:
         self._keys: list[KeyFile] = []
         self._openings: list[Job] = []
         self._registrations: list[Job] = []
+        self._invited: dict[int, str] = {}
+        """The rows whose party the sponsor has invited, each with its warning."""
+        self._oddities: list[str] = []
         self._definitions: list[Job] = []
         self._customers, self._descriptions = Customers(market, staging), Descriptions(market, staging)
 
@@ -64,6 +71,8 @@ class Standing:
         return bool(self._registrations)
 
     def warnings(self) -> Iterator[str]:
+        yield from islice(self._invited.values(), _MAX_NAMED)
+        yield from self._oddities[:_MAX_NAMED]
         yield from self._customers.warnings()
         yield from self._descriptions.warnings()
 
@@ -120,10 +129,19 @@ class Standing:
             raise BadCell("lei", "it is empty, but every party except an investor needs an LEI")
         if lei and self._leis.setdefault(lei, name) != name:
             raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
+        if country not in ISO_COUNTRIES.split():
+            self._oddities.append(f"the country {country} of {name} is not in ISO 3166")
+        if (label := party_label(name)) != name:
+            self._oddities.append(f"the name {label} is shown in quotes, to tell it from BROKER/CUSTOMER")
         sponsor = await self._sponsor(sponsor_name, roles, is_customer=any(broker))
         key = market.keypairs.get(bytes.fromhex(public_key))
         salt, numbers = self.salt(name), tuple(sorted(RoleNumber[role.name] for role in roles))
-        if not (account := self._drafted_account(name, bytes.fromhex(public_key), broker[0] if broker else "")):
+        account = self._drafted_account(name, bytes.fromhex(public_key), broker[0] if broker else "")
+        if public_key and not (account or key):
+            if account := await self._invited_account(salt, bytes.fromhex(public_key), sponsor):
+                inviter = market.name(sponsor)
+                self._invited[row.id] = f"{name} has yet to accept the invitation of {inviter}, who can renew it"
+        if not account:
             key = key if public_key else self._key(name)
             account = self._plan_account(row, salt, key.public_key if key else bytes.fromhex(public_key), bool(key))
         registration = RegisterParty(sponsor, account, name, lei, country, numbers)
@@ -145,6 +163,22 @@ class Standing:
             elif poster == self._market.known_account(broker):
                 return registration.party
         return b""
+
+    async def _invited_account(self, salt: bytes, public_key: bytes, sponsor: bytes) -> bytes:
+        """Return the account that the sponsor's own import has opened for a row, unless that import is ours.
+
+        The sponsor's draft does not ask us to sign, so we cannot read it.
+        """
+        if sponsor in self._market.own or self._sender.has_draft(salt):
+            return b""
+        account = opened_account_id(sponsor, salt, Policy.of(public_key).values())
+        try:
+            await self._market.client.party(account)
+        except RequestFailed as error:
+            if error.code not in ("unknown_account", "not_entitled"):
+                raise
+            return b""
+        return account
 
     def _plan_account(self, row: Row, salt: bytes, public_key: bytes, is_key_here: bool) -> bytes:
         """Plan to open a party's account, and return it. An invited party also gets the money for its fees."""
@@ -250,7 +284,13 @@ class Standing:
                 self._staging.fail(job.row, "", refusal(outcome))
 
         await sender.enter(pages_of(self._openings), opened)
-        await sender.enter(pages_of([job for job in self._registrations if job.row.id not in unopened]), self._entered)
+        registrations = []
+        for job in self._registrations:
+            if job.row.id in self._invited:
+                self._staging.mark(job.row, State.WAITING)
+            elif job.row.id not in unopened:
+                registrations.append(job)
+        await sender.enter(pages_of(registrations), self._entered)
         await self._customers.enter(sender)
         await sender.enter(pages_of(self._definitions), self._entered)
         unfinished = self._staging.unfinished("instruments")

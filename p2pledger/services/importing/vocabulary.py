@@ -251,8 +251,10 @@ CURRENCY_NAMES: Final = {
     "港元": "HKD",
     "日元": "JPY",
 }
-CURRENCY_CODES: Final = frozenset({*ISO_CURRENCIES.split(), *MINOR_UNITS, "CNH"} - {"ALL", "TOP"})
-"""The codes that are currencies wherever they end a header. Other words of three capitals, such as INT, may not be."""
+CURRENCY_CODES: Final = frozenset({*ISO_CURRENCIES.split(), *MINOR_UNITS, "CNH"})
+"""The codes that are currencies at the end of a header. Other words of three capitals, such as INT, may not be."""
+CURRENCY_WORDS: Final = frozenset({"ALL", "TOP"})
+"""The codes that are also English words: a currency in ``Paid (ALL)``, but not in ``FEES ALL``."""
 _SYMBOLS: Final = {
     "$": ("", "USD", "AUD", "CAD", "HKD", "MXN", "NZD", "SGD", "TWD"),
     "¥": ("", "CNY", "CNH", "JPY"),

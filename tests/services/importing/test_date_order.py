@@ -43,3 +43,4 @@ def test_a_dotted_date_has_the_day_first(given, other, day, has_dotted_days):
     spelling.decide()
     read = spelling.reader(Column("trade_date", "date"))
     assert {read(cell) for cell in ("04.01.2027", "4. 1. 2027", "Mo, 04.01.2027 09:30 Uhr")} == {day}
+    assert ("04.01.2027 is read as 2027-01-04" in spelling.warning) == (other == MONTH_FIRST)

@@ -124,8 +124,18 @@ def test_seeded_files_with_errors_give_the_same_rows(cluster, tmp_path, first):
     assert kinds["bad rows"]
 
 
-def test_a_large_import_is_rehearsed_in_parts(cluster, tmp_path, monkeypatch):
-    monkeypatch.setattr(rehearsal, "MAX_REHEARSED", 14)
+def answer_only(monkeypatch, count):
+    """Make the node run out of time after this many transactions of a rehearsal."""
+    rehearse = Client.rehearse
+    monkeypatch.setattr(Client, "rehearse", lambda client, signed, time_ms: rehearse(client, signed[:count], time_ms))
+
+
+@pytest.mark.parametrize("limit", ["size", "time"])
+def test_a_large_import_is_rehearsed_in_parts(cluster, tmp_path, monkeypatch, limit):
+    if limit == "size":
+        monkeypatch.setattr(rehearsal, "MAX_REHEARSED", 14)
+    else:
+        answer_only(monkeypatch, 14)
     names, new = [f"Holder {letter}" for letter in "ABCDE"], isin(99)
     tables = {
         "parties": [(name, "investor", "FR", "CSDC", "broker-1") for name in names],
@@ -152,3 +162,16 @@ def test_a_dry_run_warns_if_the_node_cannot_rehearse(cluster, tmp_path, monkeypa
     report = import_market_sync(write(tmp_path, {"holdings": [("ICBC", ACTIVE, 1)]}), cluster.directory, dry_run=True)
     assert report.tables["holdings"].new == 1
     assert "cannot rehearse" in report.warnings[-1]
+
+
+def test_a_dry_run_warns_if_the_node_has_no_time_for_a_row(cluster, tmp_path, monkeypatch):
+    answer_only(monkeypatch, 0)
+    holdings = [("ICBC", ACTIVE, 1), ("ICBC", UNDESCRIBED, 1)]
+    report = import_market_sync(write(tmp_path, {"holdings": holdings}), cluster.directory, dry_run=True)
+    assert "cannot rehearse" in report.warnings[-1]
+
+
+def test_dotted_dates_beside_month_first_ones_give_a_warning(cluster, tmp_path):
+    trade = "T", "01/29/2026", "02.03.2026", "broker-1", "broker-2", ACTIVE, 1, 1, "CNY", ""
+    report = import_market_sync(write(tmp_path, {"trades": [trade]}), cluster.directory, dry_run=True)
+    assert "trades.csv: 02.03.2026 is read as 2026-03-02" in report.warnings[0]

@@ -19,12 +19,11 @@ def read_both(folder, first, second, **format):
     return list(read_rows(paths, Format(**format)))
 
 
-@pytest.mark.parametrize(
-    ("header", "columns"),
-    [("instrument,register,name,face_value", {}), ("ISIN,CSD,Name,Face Value", COLUMNS)],
-)
-def test_instruments_do_not_become_holdings(tmp_path, header, columns):
-    [(table, cells)] = read(tmp_path, f"{header}\n{BOND},CSDC,Osier,1000", columns=columns, **HELD)
+@pytest.mark.parametrize("columns", [{}, COLUMNS])
+def test_instruments_do_not_become_holdings(tmp_path, columns):
+    [(table, cells)] = read(
+        tmp_path, f"instrument,register,name,face_value\n{BOND},CSDC,Osier,1000", columns=columns, **HELD
+    )
     assert (table, cells["face_value"]) == ("instruments", "1000")
 
 
@@ -41,7 +40,20 @@ def test_a_table_does_not_borrow_the_defaults_of_another(tmp_path, doubtful, qua
     assert cause in found
     named = {**columns, "Face Value": "quantity"}
     assert [table for table, _ in read_both(tmp_path, doubtful, doubtful, columns=named, **HELD)] == ["holdings"] * 2
-    assert read(tmp_path, doubtful, columns=columns, **HELD)[0][0] == "holdings"  # The mapping can mean no other file.
+    alone = read(tmp_path, doubtful, columns=columns, **HELD)
+    assert problems(alone) if columns else alone[0][0] == "holdings"  # A mapping without columns fits any header.
+
+
+def test_a_single_table_does_not_take_the_scale_of_a_column_that_it_lacks(tmp_path):
+    found = read(tmp_path, f"ISIN,Qty\n{BOND},5", columns=COLUMNS, scale={"quantity": 1_000}, **HELD)
+    assert "the mapping's scale" in problems(found)[0][2]
+
+
+@pytest.mark.parametrize("net", ["897", "900"])
+def test_an_ignored_total_does_not_overrule_separate_charges(tmp_path, net):
+    text = f"{HEADER},Qty,Gross Amount,Commission,Tax,Total Fees,Net Amount\n{ROW},5,900,2,1,3,{net}"
+    found = read(tmp_path, text.replace("Buy", "Sell"), defaults=DEFAULTS, ignore=("Total Fees",), charges="separate")
+    assert bool(problems(found)) == (net == "897")
 
 
 def test_a_table_does_not_borrow_the_scale_of_another(tmp_path):
@@ -76,3 +88,39 @@ def test_a_mapped_header_outranks_a_known_one(tmp_path):
     text = f"{HEADER},Quantity,Filled,Amount\n{ROW},100,40,900"
     [(_, cells)] = read(tmp_path, text, defaults=DEFAULTS, columns={"Filled": "quantity"})
     assert cells["quantity"] == "40"
+
+
+@pytest.mark.parametrize(
+    ("header", "columns"),
+    [
+        ("ISIN,CSD,Name,Face Value,Currency", {"Shs": "quantity"}),
+        ("ISIN,CSD,Name,Face Value,Currency", {"#4": "quantity"}),
+        ("instrument,register,name,face value,currency", {}),
+    ],
+)
+def test_a_list_of_face_amounts_does_not_become_instruments(tmp_path, header, columns):
+    text = f"{header}\n{BOND},CSDC,Osier,5000,EUR"
+    [(_, _, cause)] = problems(read(tmp_path, text, columns=columns, **HELD))
+    assert "holdings, or of instruments" in cause
+    [(table, cells)] = read(tmp_path, text, columns={"Face Value": "quantity"}, **HELD)
+    assert (table, cells["quantity"]) == ("holdings", "5000")
+
+
+def test_two_tables_of_holdings_share_the_defaults(tmp_path):
+    found = read_both(tmp_path, f"ISIN,Held today\n{BOND},4", f"ISIN,Qty\n{BOND},5", columns=COLUMNS, **HELD)
+    assert [(cells["party"], cells["quantity"]) for _, cells in found] == [("Ann", "4"), ("Ann", "5")]
+
+
+def test_two_tables_of_trades_share_the_defaults(tmp_path):
+    first, second = f"{HEADER},Shs,Amount\n{ROW},5,9", f"{HEADER},Quantity,Amount\n{ROW.replace('T', 'U', 1)},6,9"
+    assert not problems(
+        read_both(tmp_path, first, second, table="trades", defaults=DEFAULTS, columns={"Shs": "quantity"})
+    )
+
+
+@pytest.mark.parametrize("code", ["ALL", "TOP", "BTC"])
+def test_a_currency_in_brackets_is_not_replaced_by_the_default(tmp_path, code):
+    text = f"Ref,Trade Date,Side,ISIN,Qty,Paid ({code})\nT,2026-03-02,Buy,{BOND},5,9"
+    assert problems(
+        read(tmp_path, text, defaults={**DEFAULTS, "currency": "EUR"}, columns={f"Paid ({code})": "amount"})
+    )

@@ -5,13 +5,13 @@ from datetime import timedelta
 import pytest
 from typer.testing import CliRunner
 
-from p2pledger import sync
+from p2pledger import KeyFile, Keypair, sync
 from p2pledger.cli.app import app
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import day_of_text
-from p2pledger.services.importing import import_market_sync
+from p2pledger.services.importing import Format, import_market_sync
 from tests.services.importing.files import problems, read
 from tests.services.importing.imports import BOND, TODAY, started
 from tests.services.venues.files import directory_of
@@ -126,3 +126,39 @@ def test_only_a_column_of_currencies_makes_a_description(tmp_path):
     assert read(tmp_path, text, defaults={"currency": "EUR"}) == [("instruments", plain)]
     found = read(tmp_path, f"ISIN,Register,Name,Issue Size\n{BOND},CSDC,Osier,5\n", defaults={"currency": "EUR"})
     assert problems(found) == [(1, "currency", "instruments need this column")]
+
+
+def test_a_customers_key_does_not_stand_in_for_a_clerks_firm(cluster, tmp_path):
+    parties = "name,roles,country,broker\nCarla,investor,DE,broker-1\nDario,investor,IT,broker-1\n"
+    holdings = f"party,instrument,quantity\nbroker-1/Dario,{SHARE},300\n"
+    load(cluster.directory, parties=parties, instruments=INSTRUMENTS + MONEY, holdings=holdings).check()
+    home, ledger = directory_of(cluster, tmp_path / "clerk", "broker-1", "Carla"), cluster.ledger()
+    keys = KeyFile.load(home / "keys/broker-1.json").keypair, Keypair.generate()
+    ledger.do("set_policy", account="broker-1", policy="2 of " + ", ".join(x.public_key.hex() for x in keys)).check()
+    trades = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency,party\n"
+    (path := tmp_path / "sales.csv").write_text(
+        f"{trades}1,{TODAY},{TODAY},broker-1/Dario,broker-2,{SHARE},3,300,CNY,broker-1/Dario\n"
+    )
+    assert import_market_sync(path, home, format=Format(own_side=True)).check().approvals
+    assert not ledger.drafts("Carla")
+
+
+def test_an_import_warns_of_likely_mistakes(cluster):
+    parties = "name,roles,country,broker\nA/B Holding,investor,ZZ,\nCarla,investor,DE,broker-1\n"
+    instruments = f"instrument,register,name,currency\n{SHARE},CSDC,Osier,XYZ\nCNY,ICBC,Renminbi,\n"
+    warnings = " ".join(load(cluster.directory, parties=parties, instruments=instruments).check().warnings)
+    assert all(each in warnings for each in ("country ZZ", '"A/B Holding" is shown in quotes', "currency XYZ"))
+    home = directory_of(cluster, cluster.directory.parent / "broker", "broker-1")
+    trades = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency\n"
+    report = load(home, dry_run=True, trades=f"{trades}1,{TODAY},{TODAY},Carla,broker-2,{SHARE},3,300,CNY\n")
+    assert "For the sub-account, write broker-1/Carla" in " ".join(report.warnings)
+
+
+def test_a_refusal_tells_a_customer_that_her_money_is_at_her_broker(cluster):
+    parties, holdings = "name,roles,country,broker\nCarla,investor,DE,broker-1\n", "party,instrument,quantity\n"
+    holdings += "broker-1/Carla,CNY,300\n"
+    load(cluster.directory, parties=parties, instruments=INSTRUMENTS + MONEY, holdings=holdings).check()
+    done = CliRunner().invoke(
+        app, ["tx", "transfer", "Carla", "broker-2", "CNY@ICBC", "5", "-d", str(cluster.directory)]
+    )
+    assert "Carla has some at the broker broker-1" in done.output
