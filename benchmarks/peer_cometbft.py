@@ -29,6 +29,7 @@ import argparse
 import ctypes
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -107,7 +108,9 @@ def programs_in(folder: str) -> tuple[Path, str]:
     programs = Path(folder).resolve()
     if not all((programs / name).is_file() for name in ("cometbft", "peer_cometbft")):
         sys.exit(f"peer_cometbft: {folder} lacks the programs cometbft and peer_cometbft")
-    return programs, _told(programs / "cometbft", "version")
+    # `cometbft version` prints a constant that releases do not always update: v0.40.1 says 0.39.0.
+    built = re.search(rb"\nmod\t%s\t(v[^\t]+)\t" % re.escape(MODULE.encode()), (programs / "cometbft").read_bytes())
+    return programs, built[1].decode() if built else _told(programs / "cometbft", "version")
 
 
 def _told(*command: str | Path) -> str:

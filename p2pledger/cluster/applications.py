@@ -9,19 +9,21 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.access.consortium import node_directory
+from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.cluster.voting import open_voters
 from p2pledger.engine.directory.applications import APPLICATION_FOLDER, install_application, require_application
-from p2pledger.primitives.applications.code import ApplicationCode, allow_code
+from p2pledger.engine.directory.config import GENESIS_FILE
+from p2pledger.primitives.applications.code import ApplicationCode, allow_code, require_votable
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.market.changes import UpgradeApplication
 
 _POLL_S: Final = 0.02
+_NEW_DIRECTORY_HINT: Final = "Choose a new directory, or: p2pledger cluster down --purge"
 
 
 def try_setup(genesis: Genesis, code: ApplicationCode) -> None:
@@ -40,9 +42,16 @@ def install_on_nodes(directory: Path, code: ApplicationCode) -> list[str]:
     return names
 
 
+def refuse_plain_cluster(directory: Path) -> None:
+    """Raise BadConfiguration if a directory has a network without an application. Call it before a file is executed."""
+    if (directory / GENESIS_FILE).is_file() and load_genesis(directory).application is None:
+        what = "the cluster has no application"
+        raise BadConfiguration(what, where=str(directory), hint=_NEW_DIRECTORY_HINT, code="conflicting_options")
+
+
 def refuse_other_code(directory: Path, genesis: Genesis, code: ApplicationCode, callers: str) -> None:
     """Raise BadConfiguration unless an existing cluster has run this code, or the code replaces a version of it."""
-    entry, hint = genesis.application, "Choose a new directory, or: p2pledger cluster down --purge"
+    entry, hint = genesis.application, _NEW_DIRECTORY_HINT
     if entry is None or callers not in ("", entry.callers):
         what = "the cluster has no application" if entry is None else f"the cluster's callers are {entry.callers}"
         raise BadConfiguration(what, where=str(directory), hint=hint, code="conflicting_options")
@@ -62,6 +71,7 @@ async def upgrade_by_vote(
 ) -> int:
     """Install a version, vote for it, and return the height at which it has taken effect."""
     require_application(nodes.consortium.genesis)
+    require_votable(code)
     await trio.to_thread.run_sync(install_on_nodes, nodes.directory, code)
     change = UpgradeApplication(code.name, code.digest)
     async with open_voters(nodes, connect) as (ledger, voters):

@@ -1,8 +1,8 @@
 """Backups of an institution, and the new node key that a restored node gets.
 
-A backup is a ZIP file of its public files, its block log and snapshots, and its own queues. It holds no key and no vote
-log. So a restored node cannot vote with the old key. With an old vote log it could cast conflicting votes in recent
-views.
+A backup is a ZIP file of its public files, its block log and snapshots, its own queues and its application. It holds
+no key and no vote log. So a restored node cannot vote with the old key. With an old vote log it could cast conflicting
+votes in recent views.
 """
 
 from __future__ import annotations
@@ -70,7 +70,8 @@ _REKEY_BYTES: Final = 2**20
 _KEPT: Final = re.compile(
     r"card\.toml|genesis\.bin|network\.json|audit-exceptions\.db|messages/(settings\.toml|\w+\.db)"
     r"|nodes/[^./][^/]*/(genesis\.bin|(config|contacts|rules)\.json|network\.toml|chain\.db"
-    rf"|{FILE_PATTERN}|snapshots/\d+\.snapshot|drafts/\w+/\w+\.draft)"
+    rf"|{FILE_PATTERN}|snapshots/\d+\.snapshot|drafts/\w+/\w+\.draft"
+    r"|application/[0-9a-f]{64}\.(py|replacement))"
 )
 """A pattern of the only paths that are written to a backup, or accepted from one."""
 
@@ -140,7 +141,7 @@ def _require_anchor(scratch: Path, network_id: bytes) -> None:
 
 
 def _small_files(directory: Path) -> Iterator[Path]:
-    for pattern in ("*", "messages/*", "nodes/*/*", "nodes/*/drafts/*/*"):
+    for pattern in ("*", "messages/*", "nodes/*/*", "nodes/*/drafts/*/*", "nodes/*/application/*"):
         for path in sorted(directory.glob(pattern)):
             if not path.name.startswith(CHAIN_FILE) and _KEPT.fullmatch(path.relative_to(directory).as_posix()):
                 yield path

@@ -44,7 +44,13 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.cluster.adding import Addition
-from p2pledger.cluster.applications import install_on_nodes, refuse_other_code, try_setup, upgrade_by_vote
+from p2pledger.cluster.applications import (
+    install_on_nodes,
+    refuse_other_code,
+    refuse_plain_cluster,
+    try_setup,
+    upgrade_by_vote,
+)
 from p2pledger.cluster.checkpoints import Worlds
 from p2pledger.cluster.clocks import wait_for_ledger
 from p2pledger.cluster.faults import Faults
@@ -70,7 +76,12 @@ from p2pledger.cluster.snapshots import (
 )
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.cluster.times import duration_ms, start_ms, target_ms
-from p2pledger.engine.directory.applications import ApplicationSource, genesis_entry, read_application
+from p2pledger.engine.directory.applications import (
+    ApplicationSource,
+    genesis_entry,
+    read_application,
+    require_application,
+)
 from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, load_config, manifest_text, write_config
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.rpc.background import require_trio
@@ -164,6 +175,8 @@ class Cluster:
         self._snapshot_every = None if snapshot_every is None else convert_integer(snapshot_every)
         if snapshot_every is not None and (type(self._snapshot_every) is not int or self._snapshot_every < 1):
             raise InvalidInput(f"snapshot_every must be a positive integer, not {snapshot_every!r}", code="usage")
+        if application is not None and directory is not None:
+            refuse_plain_cluster(Path(directory))
         self._code = None if application is None else read_application(application)
         self._callers = callers
         if callers and self._code is None:
@@ -469,6 +482,7 @@ class Cluster:
         Raises InvalidInput ``bad_application`` or ``no_quorum``, P2PLedgerError ``upgrade_failed`` if its ``migrate``
         fails, or TimedOut.
         """
+        require_application(self.genesis)  # Before the file is executed.
         code = read_application(application)
         with trio.move_on_after(timeout_s):
             return await upgrade_by_vote(self._nodes, lambda node: self.connect(node=node, oversees=True), code)

@@ -29,6 +29,7 @@ from p2pledger.engine.directory.applications import (
     genesis_entry,
     read_application,
 )
+from p2pledger.engine.directory.applications import require_application as require_genesis_application
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
@@ -39,6 +40,7 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
+from p2pledger.primitives.applications.code import require_votable
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
@@ -235,7 +237,9 @@ class Sandbox(Chain):
 
         Raises Refused if it is in force already, and P2PLedgerError ``upgrade_failed`` if its ``migrate`` fails.
         """
+        require_genesis_application(self.genesis)  # Before the file is executed.
         code, issuer = read_application(application), self._accounts[_ISSUER]
+        require_votable(code)
         allow_applications(self.genesis, code)
         if self._twin is not None:
             self._twin.allow(code)

@@ -50,7 +50,9 @@ def size(
     network: NetworkOption = None,
     start: FromOption = None,
     workload: WorkloadOption = "dvp",
-    rate: Annotated[int, typer.Option("--rate", min=1, max=1_000_000, help="The expected trades per second.")] = 200,
+    rate: Annotated[
+        int, typer.Option("--rate", min=1, max=1_000_000, help="The expected trades or calls per second.")
+    ] = 200,
     objective: Annotated[
         int, typer.Option("--objective", metavar="MS", min=1, max=60_000, help="The latency goal for 99 % of them.")
     ] = 1_000,

@@ -171,6 +171,10 @@ def up(
         members or [],
         holdings or [],
     )
+    if application:
+        from p2pledger.cluster.applications import refuse_plain_cluster
+
+        refuse_plain_cluster(directory)
     market = plan.market  # what is wrong with it is told before anything is made
     if detach:
         _detach(directory, plan, as_json)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
 
 if TYPE_CHECKING:
@@ -34,11 +34,13 @@ def drill(
         ),
     ] = None,
     as_json: JsonOption = False,
+    application: ApplicationsOption = None,
 ) -> None:
     """Restore a backup into a temporary folder, verify it, and report its age.
 
     It contacts no node, and leaves no file. The folder is beside the backup, or else in TMPDIR. The exit code is 1 if
     a check fails, and 3 if the file is too damaged to restore or the directory holds no institution.
+    An application's versions come from --application or the directory's node: code in the backup is never run.
 
     \b
     Example: p2pledger node drill alpha.backup --member-key Alpha.json -d alpha
@@ -47,6 +49,7 @@ def drill(
     from p2pledger.client.access.directory import is_institution
     from p2pledger.client.access.institution import Institution
     from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.engine.directory.applications import allow_installed
     from p2pledger.oversight.verification.drill import drill_backup
     from p2pledger.primitives.hashing import KEY_CHECK_TAG
     from p2pledger.primitives.text.display import escape_invisible
@@ -56,8 +59,12 @@ def drill(
         keypair.sign(KEY_CHECK_TAG + bytes(32))  # Any prompt comes before the long part.
     if directory is None and is_institution(DEFAULT_DIRECTORY):
         directory = DEFAULT_DIRECTORY
-    own = (Institution.load(directory).card, load_genesis(directory)) if directory is not None else None
-    result = drill_backup(file)
+    own = None
+    if directory is not None:
+        institution = Institution.load(directory)
+        own = institution.card, load_genesis(directory)
+        allow_installed(institution.node_folder, own[1])
+    result = drill_backup(file, application)
     findings, card = list(result.findings), result.card
     if own is not None:
         if (own[0].name, own[1].network_id) != (card.name, result.genesis.network_id):

@@ -221,7 +221,12 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
         about = {"file": str(file), "genesis_hash": genesis.hash.hex(), "quorum": quorum, "total_weight": weight}
         access = {setting.subject: setting.effect for setting in settings}
         entry = founding.application
-        named = entry and {"class": entry.name, "hash": entry.digest.hex(), "callers": entry.callers}
+        named = entry and {
+            "class": entry.name,
+            "hash": entry.digest.hex(),
+            "callers": entry.callers,
+            "python": entry.python,
+        }
         emit("p2pledger.genesis/1", {**about, **asdict(founding), "access": access, "application": named})
         return
     print(
@@ -243,6 +248,6 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     for setting in settings:
         print(f"{setting.subject:<12}{setting.effect}")
     if entry := genesis.application:
-        print(f"application {entry.name} {entry.digest.hex()}, called by {entry.callers}")
+        print(f"application {entry.name} {entry.digest.hex()}, called by {entry.callers}, in Python {entry.python}")
     print(f"parameters  {', '.join(changed) or 'the defaults'}")
     print(f"genesis     {genesis.hash.hex()}")

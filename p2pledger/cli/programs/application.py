@@ -185,10 +185,11 @@ def upgrade(application: _Code, by: _By, sending: PlainSending) -> None:
     from p2pledger.cluster.applications import install_on_nodes
     from p2pledger.cluster.voting import Voters
     from p2pledger.engine.directory.applications import read_application, require_application
+    from p2pledger.primitives.applications.code import require_votable
     from p2pledger.primitives.market.changes import UpgradeApplication
 
     require_application(load_genesis(sending.directory))
-    code = read_application(application)
+    require_votable(code := read_application(application))
 
     async def work(ledger: Ledger) -> int:
         import trio

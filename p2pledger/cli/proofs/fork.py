@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table
 from p2pledger.cli.shared.views import PublicQuery, emit_statement, plain_of
 from p2pledger.client.api.paging import fetch_all_pages
@@ -129,18 +129,20 @@ def compare(
     one: Annotated[Path, typer.Argument(metavar="A", help="Your node's folder: DIRECTORY/nodes/NAME.")],
     other: Annotated[Path, typer.Argument(metavar="B", help="Another node's folder, or a copy of it without the key.")],
     as_json: JsonOption = False,
+    application: ApplicationsOption = None,
 ) -> None:
     """Compare the final chains of two nodes.
 
     It names the validators that signed twice, and the trades and holdings that differ.
 
     Both chains are checked against the genesis of A, and executed again. Exit code 1 if they have forked.
+    A network with an application needs --application for each version: code in the folders is never run.
 
     \b
     Example: p2pledger network fork compare p2pledger-cluster/nodes/CCDC p2pledger-cluster/nodes/CSDC
     """
     from p2pledger.client.access.consortium import load_genesis
-    from p2pledger.engine.directory.applications import allow_installed
+    from p2pledger.engine.directory.applications import allow_applications
     from p2pledger.engine.directory.config import GENESIS_FILE
     from p2pledger.engine.storage.tables import CHAIN_FILE
     from p2pledger.oversight.verification.divergence import compare_stores
@@ -152,7 +154,7 @@ def compare(
             raise InvalidInput(f"there is no {path.name} here", where=str(path.parent), hint=hint, code="no_file")
     if one.samefile(other):
         raise InvalidInput("A and B are the same folder", hint="Name the folders of two nodes", code="usage")
-    allow_installed(one, genesis := load_genesis(one))
+    allow_applications(genesis := load_genesis(one), application)
     found = compare_stores(genesis, one, other)
     if as_json:
         emit("p2pledger.fork.compare/1", {"forked": bool(found.branches), **plain_of(found)})

@@ -185,7 +185,7 @@ class FoundingFile:
         head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _TOP_LEVEL_FIELDS}})
         tables = ["[parameters]\n" + parameters]
         if entry := self.application:
-            named = {"class": entry.name, "hash": entry.digest.hex(), "callers": entry.callers}
+            named = {"class": entry.name, "hash": entry.digest.hex(), "callers": entry.callers, "python": entry.python}
             tables.append("[application]\n" + toml_lines(named))
         return "\n".join([head, *tables, *(card.toml() for card in self.members)])
 
@@ -300,11 +300,13 @@ def _parse_application(values: Mapping[str, Any]) -> GenesisApplication | None:
     if "application" not in values:
         return None
     given = TomlTable(values, error=BadConfiguration).get("application", dict, {})
-    table = TomlTable(given, label="[application]", error=BadConfiguration).check_keys(("class", "hash", "callers"))
+    table = TomlTable(given, label="[application]", error=BadConfiguration)
+    table.check_keys(("class", "hash", "callers", "python"))
     name, digest = table.get("class", str, None), table.get("hash", str, None)
     if not re.fullmatch("[0-9a-f]{64}", digest):
         table.refuse("hash must be 64 hexadecimal digits")
-    return GenesisApplication(name, bytes.fromhex(digest), table.get("callers", str, "members"))
+    callers, python = table.get("callers", str, "members"), table.get("python", str, None)
+    return GenesisApplication(name, bytes.fromhex(digest), callers, python)
 
 
 def _differences(found: Mapping[str, Any], expected: Mapping[str, Any]) -> Iterator[str]:

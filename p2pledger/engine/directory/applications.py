@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import inspect
 import os
+import re
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -23,7 +24,7 @@ from p2pledger.primitives.applications.code import (
     load_code,
 )
 from p2pledger.primitives.applications.interface import Application
-from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication
+from p2pledger.primitives.chain.genesis import PYTHON_VERSION, Genesis, GenesisApplication
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 
 APPLICATION_FOLDER: Final = "application"
@@ -97,8 +98,37 @@ def allow_applications(genesis: Genesis, given: Applications) -> None:
 
 def _read_for(genesis: Genesis, given: Applications) -> list[ApplicationCode]:
     if given:
-        require_application(genesis)  # Before any file is executed.
-    return read_applications(given)
+        _require_same_python(require_application(genesis))  # Before any file is executed.
+    versions, replacements = read_applications(given), dict[bytes, str]()
+    for code in versions:
+        if code.replaces:
+            _require_same_replacement(replacements.setdefault(code.replaces, _label_of(code)), code)
+    return versions
+
+
+def _require_same_python(entry: GenesisApplication) -> None:
+    if entry.python != PYTHON_VERSION:
+        raise BadConfiguration(
+            f"this network's application needs Python {entry.python}, and this is {PYTHON_VERSION}",
+            why="another version can give other results",
+            hint=f"Install p2pledger in Python {entry.python}",
+            code="interpreter_options",
+        )
+
+
+def _label_of(code: ApplicationCode) -> str:
+    return f"{code.digest.hex()}:{code.name}"
+
+
+def _require_same_replacement(label: str, code: ApplicationCode) -> None:
+    """Refuse a second replacement of one version: the blocks that the first has executed might not replay."""
+    if label != _label_of(code):
+        raise InvalidInput(
+            f"version {code.replaces.hex()} has a replacement already",
+            where=code.path,
+            hint=f"For an upgrade, remove the line 'replaces'. To correct the replacement, name its hash, {label[:64]}",
+            code="bad_application",
+        )
 
 
 def require_application(genesis: Genesis) -> GenesisApplication:
@@ -112,11 +142,14 @@ def require_application(genesis: Genesis) -> GenesisApplication:
 def install_application(directory: Path, code: ApplicationCode) -> None:
     """Copy a version into a node's directory. A running node finds it when an upgrade takes effect."""
     folder = directory / APPLICATION_FOLDER
+    marker = folder / f"{code.replaces.hex()}.replacement"
+    if code.replaces and marker.exists():
+        _require_same_replacement(_read_source(marker).decode(errors="replace"), code)
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
         write_durably(folder / f"{code.digest.hex()}.py", code.source)
         if code.replaces:
-            write_durably(folder / f"{code.replaces.hex()}.replacement", f"{code.digest.hex()}:{code.name}".encode())
+            write_durably(marker, _label_of(code).encode())
     except OSError as error:
         why = error.strerror or str(error)
         raise BadConfiguration("the application cannot be installed", where=str(folder), why=why) from None
@@ -140,11 +173,15 @@ def allow_installed(directory: Path, genesis: Genesis) -> None:
     """Let this process run the versions in a node's directory. Call it only for a directory of the user's own."""
     if genesis.application is None:
         return
+    _require_same_python(genesis.application)
     folder = directory.absolute() / APPLICATION_FOLDER
     allow_finder(genesis.network_id, str(folder), partial(_load_installed, folder))
     for path in sorted(folder.glob("*.replacement")):
         digest, _, name = _read_source(path).decode(errors="replace").partition(":")
-        allow_code(genesis.network_id, _read_file(folder / f"{digest}.py", name))
+        code = _load_installed(folder, bytes.fromhex(digest), name) if re.fullmatch("[0-9a-f]{64}", digest) else None
+        if code is None or code.replaces.hex() != path.stem:
+            raise InvalidInput("the file names no installed replacement", where=str(path), code="bad_application")
+        allow_code(genesis.network_id, code)
 
 
 def _load_installed(folder: Path, digest: bytes, name: str) -> ApplicationCode | None:

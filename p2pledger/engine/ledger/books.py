@@ -360,8 +360,19 @@ class Books:
         return mark
 
     def roll_back_to(self, mark: Savepoint) -> None:
-        """Roll back the writes and report entries since a savepoint. A savepoint can be used once."""
+        """Roll back the writes and report entries since a savepoint. A savepoint can be used once.
+
+        An open iteration of ``rows`` goes on with the journal as it was. Released rules run on this behaviour, so a
+        rule that iterates across a rollback uses ``roll_back_in_place``.
+        """
         self._journal = mark
+        del self.report_entries[mark.report_entry_count :]
+
+    def roll_back_in_place(self, mark: Savepoint) -> None:
+        """Like ``roll_back_to``, but iterations that were open at the savepoint still see later changes."""
+        for table, journal in self._journal.items():
+            journal.clear()
+            journal.update(mark.get(table, ()))
         del self.report_entries[mark.report_entry_count :]
 
     def encode_rows(self) -> None:

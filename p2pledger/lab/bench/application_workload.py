@@ -18,6 +18,11 @@ _SEED: Final = 1
 """Every run gets the same calls, so the funds can be counted before its cluster starts."""
 
 
+def unit_of(workload: str) -> str:
+    """Return the name of a workload's transactions, in the plural."""
+    return "calls" if workload.startswith(PREFIX) else "trades"
+
+
 def application_of(workload: str) -> ApplicationCode | None:
     """Return the application that a workload names, or None for any other workload. Raises InvalidInput."""
     return read_application(workload.removeprefix(PREFIX)) if workload.startswith(PREFIX) else None

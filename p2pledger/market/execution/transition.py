@@ -100,6 +100,7 @@ from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
 from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.applications.isolation import STACK_LEVELS, call_with_stack
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
@@ -120,6 +121,7 @@ __all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", 
 
 
 _MAX_FORGOTTEN: Final = 65_536
+_BLOCK_LEVELS: Final = STACK_LEVELS + 30
 _BLOCK_FULL: Final = Reason.BLOCK_FULL.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
 
 
@@ -147,6 +149,8 @@ def execute_block(parent: core.Version, batches: Sequence[core.Columns], *, head
     anything, if the engine's own rows contradict the header. Raise NodeStopped ``unknown_rules`` if this release does
     not know the block's rules version.
     """
+    if spec.application:  # The stack is filled once for the block, which leaves little to fill for each call.
+        return call_with_stack(_BLOCK_LEVELS, lambda: _execute(parent, batches, header, spec, in_bulk=True))
     return _execute(parent, batches, header, spec, in_bulk=True)
 
 

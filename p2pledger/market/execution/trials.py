@@ -41,12 +41,14 @@ def try_calls(
             continue
         try:
             receipt, rule = try_transaction(state, signed, place)
-        except (MemoryError, RecursionError) as error:  # In a block, it would stop the node.
+        except MemoryError as error:  # In a block, it would stop the node.
             name = type(error).__name__
             refusals[data] = TrialRefusal(Reason.APPLICATION_FAILED, name, f"a call has raised {name}")
             continue
         except NodeStopped:  # The code is missing, and the next block will say so.
             return {}
+        if signed.transaction.once:  # It may repeat a call that has succeeded in a block which this node lacks.
+            continue
         if receipt.code == Reason.APPLICATION_FAILED:
             fault = place.application_faults.pop()
             summary = truncate_rule_name(fault.summary)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from p2pledger.client.access.cards import InstitutionCard
 from p2pledger.cluster.backups import describe_backup, restore
+from p2pledger.engine.directory.applications import Applications, allow_applications
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.scratch import SCRATCH_HINT, scratch_directory
 from p2pledger.oversight.verification.stores import audit_directory
@@ -36,12 +37,15 @@ class Drill:
     findings: tuple[str, ...] = ()
 
 
-def drill_backup(path: Path) -> Drill:
-    """Restore and verify a backup beside it, or in the temporary directory. Raises like ``restore``."""
+def drill_backup(path: Path, application: Applications = None) -> Drill:
+    """Restore and verify a backup beside it, or in the temporary directory. Raises like ``restore``.
+
+    The code in a backup is never run, so ``application`` gives the versions that this process does not have yet.
+    """
     time_ms, size_bytes = describe_backup(path)
     try:
         with scratch_directory(path.parent, size_bytes) as scratch:
-            return _restore_and_verify(path, scratch / "restored", time_ms)
+            return _restore_and_verify(path, scratch / "restored", time_ms, application)
     except OSError as error:
         why = error.strerror or str(error)
         raise P2PLedgerError(
@@ -49,9 +53,10 @@ def drill_backup(path: Path) -> Drill:
         ) from None
 
 
-def _restore_and_verify(path: Path, directory: Path, time_ms: int) -> Drill:
+def _restore_and_verify(path: Path, directory: Path, time_ms: int, application: Applications) -> Drill:
     institution, height = restore(path, directory)
     card, genesis = institution.card, institution.node_genesis()
+    allow_applications(genesis, application)
     if not height:
         return Drill(card, genesis, time_ms, height)
     [audit], _, _ = audit_directory(directory)

@@ -7,6 +7,7 @@ from the folder of the user's own node (``engine/directory/applications.py``). I
 
 from __future__ import annotations
 
+import decimal
 import re
 import sys
 from collections import defaultdict
@@ -18,8 +19,8 @@ from traceback import walk_tb
 from types import ModuleType
 from typing import Final
 
-from p2pledger.primitives.applications.depth import GUARDS, compile_guarded
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Application, Method, methods_of
+from p2pledger.primitives.applications.isolation import execute_file
 from p2pledger.primitives.errors import InvalidInput, NodeStopped
 
 MAX_SOURCE_BYTES: Final = 4 * 2**20
@@ -50,7 +51,7 @@ class _Versions:
 
 
 _networks: Final = defaultdict[bytes, _Versions](_Versions)
-_modules: Final[dict[bytes, ModuleType]] = {}
+_modules: Final[dict[bytes, tuple[ModuleType, decimal.Context]]] = {}
 _loading: Final = ContextVar("loading", default="")
 
 
@@ -62,7 +63,7 @@ def digest_of_source(source: bytes) -> bytes:
 def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
     """Execute a file, and return its class ``name``. Raises InvalidInput ``bad_application``."""
     digest = digest_of_source(source)
-    module = _modules.get(digest) or _modules.setdefault(digest, _execute_module(source, digest, path))
+    module, arithmetic = _modules.get(digest) or _modules.setdefault(digest, _execute_module(source, digest, path))
     kind = vars(module).get(name)
     if not _is_application(kind):
         known = [each for each, value in vars(module).items() if _is_application(value)]
@@ -78,7 +79,7 @@ def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
         raise InvalidInput(what, where=path, why=why, code="bad_application")
     if type(kind.replaces) is not str or not re.fullmatch("([0-9a-f]{64})?", kind.replaces):
         raise InvalidInput(f"{name}.replaces must be 64 hexadecimal digits", where=path, code="bad_application")
-    methods = methods_of(kind)
+    methods = methods_of(kind, arithmetic)
     return ApplicationCode(name, digest, path, source, kind(), methods, bytes.fromhex(kind.replaces))
 
 
@@ -86,16 +87,15 @@ def _is_application(value: object) -> bool:
     return isinstance(value, type) and issubclass(value, Application) and value is not Application
 
 
-def _execute_module(source: bytes, digest: bytes, path: str) -> ModuleType:
+def _execute_module(source: bytes, digest: bytes, path: str) -> tuple[ModuleType, decimal.Context]:
     if outer := _loading.get():
         why, hint = "every node executes the file", 'Put that code under: if __name__ == "__main__":'
         raise InvalidInput("the file loads an application itself", where=outer, why=why, hint=hint, code="usage")
     module = ModuleType(MODULE_PREFIX + digest.hex()[:16])
     sys.modules[module.__name__] = module  # Dataclasses and annotations look their module up.
-    vars(module).update(GUARDS)
     token = _loading.set(path)
     try:
-        exec(compile_guarded(source, path), vars(module))
+        return module, execute_file(source, path, module)
     except (Exception, SystemExit) as error:
         lines = [line for frame, line in walk_tb(error.__traceback__) if frame.f_globals is vars(module)]
         raise InvalidInput(
@@ -107,7 +107,6 @@ def _execute_module(source: bytes, digest: bytes, path: str) -> ModuleType:
         ) from None
     finally:
         _loading.reset(token)
-    return module
 
 
 def allow_code(network_id: bytes, code: ApplicationCode) -> None:
@@ -118,6 +117,15 @@ def allow_code(network_id: bytes, code: ApplicationCode) -> None:
         versions.replacements[code.replaces] = code
 
 
+def require_votable(code: ApplicationCode) -> None:
+    """Raise InvalidInput ``bad_application`` for a replacement, which would also run for the blocks before its vote."""
+    if code.replaces:
+        why, hint = "it would also run for earlier blocks", "Remove the line 'replaces'"
+        raise InvalidInput(
+            "an upgrade cannot replace a version", where=code.path, why=why, hint=hint, code="bad_application"
+        )
+
+
 def allow_finder(network_id: bytes, place: str, finder: Callable[[bytes, str], ApplicationCode | None]) -> None:
     """Let this process run the versions that ``finder`` loads from a place, given a hash and a class."""
     _networks[network_id].finders[place] = finder
@@ -126,7 +134,9 @@ def allow_finder(network_id: bytes, place: str, finder: Callable[[bytes, str], A
 def find_code(network_id: bytes, digest: bytes, name: str) -> ApplicationCode:
     """Return the code of a version. Raises NodeStopped ``application_missing``."""
     versions = _networks[network_id]
-    if code := versions.replacements.get(digest) or versions.loaded.get((digest, name)):
+    while replacement := versions.replacements.get(digest):  # Each names the hash of the last, so there is no cycle.
+        digest, name = replacement.digest, replacement.name
+    if code := versions.loaded.get((digest, name)):
         return code
     problem = ""
     for finder in list(versions.finders.values()):
@@ -135,7 +145,7 @@ def find_code(network_id: bytes, digest: bytes, name: str) -> ApplicationCode:
         except InvalidInput as error:
             problem = str(error)
         if code:
-            allow_code(network_id, code)
+            versions.loaded[digest, name] = code
             return code
     others = ", ".join(f"{each.name} {each.digest.hex()[:16]}" for each in versions.loaded.values())
     raise NodeStopped(

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import decimal
 import inspect
 import typing
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Final, NoReturn, TypeVar
 
+from p2pledger.primitives.applications.isolation import run_isolated
 from p2pledger.primitives.applications.parameters import type_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -87,18 +89,19 @@ def _mark(method: _FunctionT, kind: str) -> _FunctionT:
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """A method of a loaded application, and its description."""
+    """A method of a loaded application, its description, and the decimal context of its file."""
 
     line: MethodLine
     function: Callable[..., Any]
+    arithmetic: decimal.Context
 
 
 def run_method(method: Method, instance: Application, context: object, arguments: Mapping[str, Any]) -> Any:
     """Call a method. All user code runs below this frame, by which a node recognises a slow call."""
-    return method.function(instance, context, **arguments)
+    return run_isolated(lambda: method.function(instance, context, **arguments), method.arithmetic)
 
 
-def methods_of(kind: type[Application]) -> dict[str, Method]:
+def methods_of(kind: type[Application], arithmetic: decimal.Context) -> dict[str, Method]:
     """Return a class's marked methods and hooks by name. Raises InvalidInput ``bad_application`` for a mistake."""
     if kind.__init__ is not object.__init__:
         raise _bad_method(kind, "__init__", "an application has no constructor", "Write its first state in setup")
@@ -109,7 +112,7 @@ def methods_of(kind: type[Application]) -> dict[str, Method]:
         if name in HOOKS and marked:
             raise _bad_method(kind, name, f"the ledger calls it, so it cannot be a @{marked}", "Remove the decorator")
         if marked or name in HOOKS:
-            methods[name] = Method(_describe(kind, name, marked or "hook", member), member)
+            methods[name] = Method(_describe(kind, name, marked or "hook", member), member, arithmetic)
     if not any(each.line.kind == "transaction" for each in methods.values()):
         raise InvalidInput(f"{kind.__name__} has no @transaction", code="bad_application")
     return methods

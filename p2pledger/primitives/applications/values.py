@@ -24,6 +24,8 @@ MAX_KEY_BYTES: Final = 80
 MAX_DEPTH: Final = 16
 MIN_INTEGER: Final = -(2**63)
 MAX_INTEGER: Final = 2**63 - 1
+_MAX_UNCHECKED_BYTES: Final = 128
+"""The headers in so few bytes can allocate at most 44 KB."""
 _ACCOUNT_EXTENSION: Final = 1
 _TEXT, _INTEGER, _ACCOUNT = 2, 3, 4
 
@@ -95,6 +97,11 @@ def _checked_integer(number: int) -> int:
 def decode_value(data: bytes) -> Any:
     """Return the value of some bytes, or raise ValueError. Check the types of a value that a client has encoded."""
     try:
+        if len(data) > _MAX_UNCHECKED_BYTES:
+            # Decoding allocates each array by its header. Skipping allocates nothing, and proves that the items exist.
+            unpacker = msgpack.Unpacker(max_buffer_size=len(data))
+            unpacker.feed(data)
+            unpacker.skip()
         return msgpack.unpackb(data, ext_hook=_decode_extension)
     except (ValueError, TypeError, OverflowError, msgpack.UnpackException):
         pass

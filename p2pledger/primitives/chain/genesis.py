@@ -8,7 +8,7 @@ It is stored and hashed as canonical MessagePack (docs/reference/protocol/blocks
 
 Where the first block is executed by later rules than those of version 1, the array has version 2 and the rules version
 at its end. With accepted restarts (``restarts.py``) it is ``[3, bytes(founding genesis), [restart, ...]]``.
-A genesis with an application has version 4, and ``[class, hash, callers]`` after the rules version.
+A genesis with an application has version 4, and ``[class, hash, callers, python]`` after the rules version.
 
 Accounts get the identifier of their name; assets and supply come later, by transactions. Native money, in which fees
 are paid and which is staked, is there from the beginning or earned with blocks.
@@ -23,6 +23,8 @@ The *profile* sets admission and fees, and the *engine* selects the producer of 
 
 from __future__ import annotations
 
+import re
+import sys
 from collections.abc import Mapping
 from dataclasses import field, fields, replace
 from functools import cached_property
@@ -81,6 +83,7 @@ _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _FORMAT_WITH_RESTARTS: Final = 3
 """The format version of an encoded genesis that has restarts."""
 _FORMAT_WITH_APPLICATION: Final = 4
+PYTHON_VERSION: Final = f"{sys.version_info.major}.{sys.version_info.minor}"
 CALLERS: Final = ("members", "anyone")
 
 
@@ -135,11 +138,15 @@ class Stake:
 
 @dataclass(frozen=True, slots=True)
 class GenesisApplication:
-    """The first version of a network's application: its class, the SHA-256 of its file, and who may call it."""
+    """The first version of a network's application: its class, the SHA-256 of its file, and who may call it.
+
+    ``python`` is the minor version of Python, such as ``3.11``, that every node must run.
+    """
 
     name: str
     digest: bytes
     callers: str = "members"
+    python: str = PYTHON_VERSION
 
     @property
     def is_open(self) -> bool:
@@ -239,6 +246,8 @@ class Genesis:
             entry.name.isascii() and entry.name.isidentifier() and len(entry.name) <= 64 and len(entry.digest) == 32
         ):
             raise BadConfiguration("an application must be named by a class and a hash of 32 bytes")
+        if not re.fullmatch(r"3\.[0-9]{2}", entry.python):
+            raise BadConfiguration(f"python must be a minor version such as 3.11, not {entry.python!r}")
         if entry.is_open and (self.parameters.starts_closed or self.parameters.party_access):
             raise BadConfiguration("a network that anyone may call cannot set starts_closed or party_access")
 
@@ -355,7 +364,7 @@ class Genesis:
                 [[entry.account, entry.amount] for entry in self.money],
                 [[stake.account, stake.amount, stake.key] for stake in self.stakes],
                 *([self.rules] if later else []),
-                *([[entry.name, entry.digest, entry.callers]] if entry else []),
+                *([[entry.name, entry.digest, entry.callers, entry.python]] if entry else []),
             ]
         )
 
@@ -430,9 +439,9 @@ class Genesis:
             entry.integer("rules") if later else FIRST_RULES,
         )
         if has_application:
-            item = Fields(entry.array("application", most=3), what="application", count=3)
+            item = Fields(entry.array("application", most=4), what="application", count=4)
             named = item.text("name", most=64), item.binary("digest", 32), item.text("callers", most=16)
-            genesis = replace(genesis, application=GenesisApplication(*named))
+            genesis = replace(genesis, application=GenesisApplication(*named, item.text("python", most=8)))
         genesis.check()
         if genesis.encode() != data:
             # Its hash would depend on who reads it: validators stand in the order of their keys, roles are texts.

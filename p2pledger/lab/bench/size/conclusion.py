@@ -59,12 +59,12 @@ def summary_of(question: Question, answer: Answer, *, is_complete: bool) -> dict
 
 
 def _judge_goal(question: Question, answer: Answer) -> tuple[str, str]:
-    goal = f"The goal, 99% of {question.rate:,} trades a second final within {question.objective_ms:,} ms, is"
+    goal = f"The goal, 99% of {question.rate:,} {question.unit} a second final within {question.objective_ms:,} ms, is"
     goal += " predicted to be" * question.is_predicted
     if answer.latency is None or answer.latency.offered_per_s != question.rate or answer.latency.why:
         return "missed", f"{goal} missed: the network does not carry this rate."
     if not question.is_in_time(answer.latency):
-        return "missed", f"{goal} missed: trades take longer."
+        return "missed", f"{goal} missed: {question.unit} take longer."
     if answer.sustained is None or answer.sustained.offered_per_s < question.rate:
         return "borderline", f"{goal} met for seconds, but this rate is above the sustained one."
     if answer.outage is None and question.can_lose_one:
@@ -75,11 +75,12 @@ def _judge_goal(question: Question, answer: Answer) -> tuple[str, str]:
 
 
 def _findings(question: Question, answer: Answer, basis: str, is_complete: bool) -> Iterator[tuple[str, str]]:
+    unit = question.unit
     if row := answer.latency:
-        yield "Latency", f"At {row.offered_per_s:,} trades a second, {_latency_text(row)} ({basis})."
+        yield "Latency", f"At {row.offered_per_s:,} {unit} a second, {_latency_text(row)} ({basis})."
     if refused := [f"{share:.0%} of the load ({why})" for why, share in answer.refused_shares.items() if share >= 0.01]:
         text = f"The ledger refused {', '.join(refused)}."
-        yield "Refusals", f"{text} The rates include these trades; the latencies and the goal do not."
+        yield "Refusals", f"{text} The rates include these {unit}; the latencies and the goal do not."
     or_more = " or more" if "Peak rate" in answer.rough else ""
     if row := answer.sustained:
         if question.is_predicted:
@@ -87,17 +88,17 @@ def _findings(question: Question, answer: Answer, basis: str, is_complete: bool)
         else:
             how = f"(measured for {row.seconds:,.0f} s; the peak of a few seconds is {answer.peak_per_s:,}{or_more})"
         late = "" if question.is_in_time(row) else ", which misses the goal"
-        yield "Sustained rate", f"{row.offered_per_s:,} trades a second {how}. There, {_latency_text(row)}{late}."
+        yield "Sustained rate", f"{row.offered_per_s:,} {unit} a second {how}. There, {_latency_text(row)}{late}."
         if late and (row := answer.within_goal):
             how = "predicted" if question.is_predicted else f"measured for {row.seconds:,.0f} s"
-            yield "Rate within the goal", f"{row.offered_per_s:,} trades a second ({how}). There, {_latency_text(row)}."
+            yield "Rate within the goal", f"{row.offered_per_s:,} {unit} a second ({how}). There, {_latency_text(row)}."
     elif answer.peak_per_s and not is_complete:
-        yield "Peak rate", f"{answer.peak_per_s:,} trades a second{or_more}, for a few seconds ({basis})."
+        yield "Peak rate", f"{answer.peak_per_s:,} {unit} a second{or_more}, for a few seconds ({basis})."
     elif is_complete and (tried := [row for row in answer.rows if row.phase == "hold"]):
         yield "Sustained rate", f"None was found. At {tried[-1].offered_per_s:,} a second, {tried[-1].why} ({basis})."
     if is_complete and (size := answer.useful_block_bytes):
         how = "estimated" if BLOCK_ESTIMATED in answer.rough.values() else basis
-        block = f"{_size_text(size)}, about {round_rate(size / answer.trade_bytes):,} trades ({how})."
+        block = f"{_size_text(size)}, about {round_rate(size / answer.trade_bytes):,} {unit} ({how})."
         limit = answer.point.block_bytes
         higher = f"the recommended limit of {_size_text(limit)}" if limit > size else "a higher limit"
         yield "Largest useful block", f"{block} At the sustained rate, {higher} only adds room for bursts."
@@ -112,7 +113,7 @@ def _findings(question: Question, answer: Answer, basis: str, is_complete: bool)
         title = name if "_" in name else name.capitalize()
         yield "Bottleneck", f"{title}: under the highest load, {answer.evidence} ({basis}).{remedy}"
     if row := answer.outage:
-        without = f"Without the validator {answer.lost_validator}, at {row.offered_per_s:,} trades a second"
+        without = f"Without the validator {answer.lost_validator}, at {row.offered_per_s:,} {unit} a second"
         shared = "" if question.is_predicted else " On one machine, its loss frees processor time for the others."
         yield "One validator lost", f"{without}, {_latency_text(row)} ({basis}).{shared}"
     elif question.validators < MIN_FAULT_TOLERANT:
@@ -139,7 +140,7 @@ def _settings_text(question: Question, answer: Answer) -> str:
     if answer.point.block_bytes > question.first_point.block_bytes:
         text += f" Blocks of {question.first_point.block_bytes:,} bytes fill up under load."
     if row := answer.before:
-        text += f" With {start}, at {row.offered_per_s:,} trades a second, {_latency_text(row)} (measured)."
+        text += f" With {start}, at {row.offered_per_s:,} {question.unit} a second, {_latency_text(row)} (measured)."
     return text + " A prediction does not try other intervals and delays." * question.is_predicted
 
 

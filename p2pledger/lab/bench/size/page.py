@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from html import escape
 from typing import Any, Final
 
+from p2pledger.lab.bench.application_workload import unit_of
 from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.stages import STAGES
@@ -51,7 +52,7 @@ def load_plot(results: Results) -> str:
         lines = [Line(f"{line.name}, {length}", line.points) for line, length in zip(lines, lengths, strict=True)]
     return plot(
         f"Latency against load, on {results.arguments['validators']} validators ({summary['basis']})",
-        "trades offered per second",
+        f"{_unit(results)} offered per second",
         "milliseconds until final",
         lines,
         log_x=True,
@@ -65,7 +66,8 @@ def _block_plot(results: Results) -> str:
     rows = [row for row in results.rows if row["phase"] == "block size"]
     if not rows:
         return ""
-    load, x_name = f"in short runs at {rows[0]['offered_per_s']:,} trades a second", "block size limit in KiB"
+    load = f"in short runs at {rows[0]['offered_per_s']:,} {_unit(results)} a second"
+    x_name = "block size limit in KiB"
     if results.arguments["is_predicted"]:
         load, x_name = "as the load rises", "mean block size in KiB"
     useful = (results.summary["useful_block_bytes"] or 0) // 1024
@@ -85,13 +87,18 @@ def _stages_plot(results: Results) -> str:
     rate = [row for row in results.rows if row["phase"] == "stages"][-1]["offered_per_s"]
     stand_in = f" on {min(4, results.arguments['validators'])} local validators" * results.arguments["is_predicted"]
     lengths = [(_PERCENTILES[group], [means[f"{name}_ms"] for name in STAGES]) for group, means in stages.items()]
+    one = _unit(results).removesuffix("s")
     return bars(
-        f"The stages of a trade, at {rate:,} a second (measured{stand_in})", "milliseconds", STAGES, lengths
+        f"The stages of a {one}, at {rate:,} a second (measured{stand_in})", "milliseconds", STAGES, lengths
     ) + (
-        "<p>A client <i>sends</i> the trade, and its node puts it into a <i>batch</i>. A leader <i>proposes</i> a "
+        f"<p>A client <i>sends</i> the {one}, and its node puts it into a <i>batch</i>. A leader <i>proposes</i> a "
         "block, and a quorum <i>votes</i>. The node <i>executes</i> the block, <i>finalises</i> it after a second "
         "round of votes, and <i>notifies</i> the client. Tracing these stages adds to the latency.</p>"
     )
+
+
+def _unit(results: Results) -> str:
+    return unit_of(results.arguments["workload"])
 
 
 def _lines(rows: Iterable[Mapping[str, Any]], x_name: str, unit: int = 1) -> list[Line]:

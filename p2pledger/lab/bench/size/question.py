@@ -8,6 +8,7 @@ from typing import Final
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.engine.ledger.parameters_in_force import vote_refusal_reason
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.application_workload import unit_of
 from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import Row
@@ -48,6 +49,11 @@ class Question:
     indispensable: tuple[str, ...] = ()
     budget_s: float = 300.0
     may_shorten_hold: bool = False
+
+    @property
+    def unit(self) -> str:
+        """The name of the workload's transactions, in the plural."""
+        return unit_of(self.workload)
 
     def check(self) -> None:
         """Raise InvalidInput or BadConfiguration if the question cannot be answered."""

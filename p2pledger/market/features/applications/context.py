@@ -1,7 +1,8 @@
 """The context and the store that a method of an application gets.
 
 User code can catch any exception, so two kinds are also recorded in the run's ``Meter``, where the runner finds them:
-an exceeded limit, which must fail the call, and an error of this machine, which must stop the node.
+an exceeded limit, which must fail the call, and an error of this machine, which must stop the node. Each entry point
+first requires enough stack, so that the ledger's code never exhausts it.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Method, Reject
+from p2pledger.primitives.applications.isolation import require_ledger_levels
 from p2pledger.primitives.applications.parameters import check_arguments
 from p2pledger.primitives.applications.values import (
     MAX_INTEGER,
@@ -108,10 +110,12 @@ class Store:
     def __setitem__(self, key: Key, value: Any) -> None:
         if value is None:
             raise ValueError("None cannot be stored; delete the key instead")
+        require_ledger_levels()
         self._write(key, StoreRow(data := encode_within(value, MAX_VALUE_BYTES, "a value")), len(data))
 
     def __delitem__(self, key: Key) -> None:
         """Delete a key. It need not exist."""
+        require_ledger_levels()
         self._write(key, None, 0)
 
     def __iter__(self) -> Iterator[Any]:
@@ -126,6 +130,7 @@ class Store:
         """
         if limit is not None and (type(limit) is not int or limit < 0):
             raise ValueError("limit must be None, or an integer from 0")
+        require_ledger_levels()
         start = None if after is None else _row_key(after)
         return self._scan(self._books.rows(StoreRow, StoreRow.prefix(encode_key(prefix)), start), limit)
 
@@ -133,6 +138,7 @@ class Store:
         self._meter.spend(1)
         count = 0
         while count != limit:
+            require_ledger_levels()
             try:
                 key, row = next(rows, (b"", None))
             except Exception as error:
@@ -145,6 +151,7 @@ class Store:
             yield decode_key(key[1:]), decode_stored(row.value)
 
     def _read(self, key: Key) -> StoreRow | None:
+        require_ledger_levels()
         row_key = _row_key(key)
         try:
             row = self._books.row(StoreRow, row_key)
@@ -220,6 +227,7 @@ class Context:
 
     def paid(self, asset: str) -> int:
         """Return the smallest units of an asset, such as ``EUR@BANK``, that came with this call. It accepts nothing."""
+        require_ledger_levels()
         return self._payments.get(_asset_id(asset), 0)
 
     def accept(self, asset: str, units: int) -> None:
@@ -240,6 +248,7 @@ class Context:
 
         The payments of this call are included.
         """
+        require_ledger_levels()
         identifier = _asset_id(asset)
         self._meter.spend(1)
         try:
@@ -272,7 +281,7 @@ class Context:
                 self._books, self._place, self._method.line.name, APPLICATION_ACCOUNT, bytes(target), identifier, units
             )
         except Exception as error:
-            self._books.roll_back_to(mark)
+            self._books.roll_back_in_place(mark)
             self._meter.note(error)
             if not isinstance(error, Refused):
                 raise
@@ -315,6 +324,7 @@ class Context:
     def _require_writing(self, action: str) -> None:
         if not self._may_write:
             raise TypeError(f"a query or an invariant cannot use {action}")
+        require_ledger_levels()
 
 
 def unaccepted_payments(context: Context) -> list[tuple[bytes, int]]:

@@ -59,7 +59,7 @@ def wake(books: Books, place: BlockContext, reference: bytes) -> int:
     try:
         run(books, place, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
     except Refused as refusal:
-        books.roll_back_to(mark)
+        books.roll_back_in_place(mark)
         add_event(books, place, "wake_up_failed", encode_value({"method": row.method, "reason": _reason_of(refusal)}))
     return _cost_of(meter)
 
@@ -73,7 +73,7 @@ def upgrade(books: Books, place: BlockContext, reference: bytes) -> int:
         if migrate := code.methods.get("migrate"):
             run(books, place, code, migrate, {}, meter)
     except Refused as refusal:
-        books.roll_back_to(mark)
+        books.roll_back_in_place(mark)
         books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(old.version, old.name, old.digest))
         add_event(books, place, "upgrade_failed", encode_value({"hash": digest, "reason": _reason_of(refusal)}))
     else:

@@ -51,7 +51,7 @@ class CallApplicationRule:
             raise Refused(Reason.UNKNOWN_PARTY)
         calls = [each for each in signed.transaction.operations if type(each) is CallApplication]
         if len(calls) != 1 or calls[0] is not operation:  # Its result and its work belong to the transaction.
-            raise Refused(Reason.BAD_CALL, "a transaction has one call, outside any posted draft")
+            raise Refused(Reason.BAD_CALL, "a transaction has at most one call")
         code = code_in_force(books, place)
         method, arguments = bind_call(code, "transaction", operation.method, operation.arguments)
         payments = {each.asset: each.amount for each in operation.payments}

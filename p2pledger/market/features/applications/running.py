@@ -3,10 +3,10 @@
     the method                                                 the result
     raises Reject, or does not accept a payment                application_rejected, with the reason
     exceeds a limit, or raises anything else                   application_failed, and a fault for the log
-    exhausts the memory or the stack, or cannot read a row     the node stops
+    exhausts the memory, or cannot read a row                  the node stops
 
-No text of an exception enters the state. The limit on nested calls keeps the file's own code from exhausting the stack
-(``depth.py``).
+No text of an exception enters the state. Every method has the same stack, so RecursionError is one like any other
+(``isolation.py``).
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.applications import require_application
 from p2pledger.market.features.applications.context import Context, Meter, encode_within, unaccepted_payments
 from p2pledger.primitives.applications.code import MODULE_PREFIX, ApplicationCode, find_code
-from p2pledger.primitives.applications.depth import raise_if_exhausted
 from p2pledger.primitives.applications.interface import Method, Reject, run_method
+from p2pledger.primitives.applications.isolation import StackUnavailable
 from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.names import asset_text
@@ -84,10 +84,10 @@ def run(
         value = run_method(method, code.instance, context, arguments)
         if value is not None and result_bytes:
             data = encode_within(value, result_bytes, "the result")
-    except KeyboardInterrupt:
+    except (KeyboardInterrupt, MemoryError, StackUnavailable):
         raise
     except BaseException as error:
-        raise_if_exhausted(error)
+        _raise_memory_error_behind(error)
         reason = error.args[0] if isinstance(error, Reject) and error.args else None
         if type(reason) is str and meter.left >= 0:
             refusal = Refused(Reason.APPLICATION_REJECTED, reason.encode(errors="replace").decode())
@@ -107,6 +107,16 @@ def run(
         reference = books.signed.id if books.signed else b""
         place.application_faults.append(Fault(FAULT_ITEM, reference, refusal.traceback, refusal.summary))
     raise refusal
+
+
+def _raise_memory_error_behind(error: BaseException) -> None:
+    """Raise the MemoryError that a library has turned into this error, if any."""
+    cause, seen = error.__context__, set()
+    while cause is not None and id(cause) not in seen:
+        if isinstance(cause, MemoryError):
+            raise cause
+        seen.add(id(cause))
+        cause = cause.__context__
 
 
 def _describe_failure(method: Method, error: BaseException) -> MethodFailed:

@@ -27,6 +27,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS, ExecuteApproved
 from p2pledger.primitives.market.drafts import (
     DRAFT_OPERATIONS,
@@ -235,6 +236,8 @@ def decode_drafted(
         raise Refused(Reason.BAD_DRAFT, "an operation is malformed or not in force")
     if any(isinstance(one, APPROVAL_OPERATIONS) for one in operations):
         raise Refused(Reason.BAD_DRAFT, "a draft cannot be about approvals")
+    if any(isinstance(one, CallApplication) for one in operations):
+        raise Refused(Reason.BAD_DRAFT, "a draft or a request cannot call the application")
     return operations
 
 

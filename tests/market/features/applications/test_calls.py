@@ -7,12 +7,12 @@ import pytest
 from p2pledger import InvalidInput, Keypair, Refused
 from p2pledger.application import Account, InvariantBroken, Nondeterministic, Rejected
 from p2pledger.engine.directory.applications import install_applications
-from p2pledger.market.execution.trials import try_calls
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.readers import NotEntitled
-from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
+from p2pledger.primitives.market.approvals import AddApprovalStep, RequestApproval, step_digest
+from p2pledger.primitives.market.drafts import PostDraft, encode_operations
 from p2pledger.primitives.reasons import Reason
 from p2pledger.validation import Chain, Sandbox
 from tests.market.features.applications.probe import CASH, Probe
@@ -117,21 +117,26 @@ def test_the_limit_on_recursion_does_not_depend_on_the_stack(sandbox, frames):
     def call(depth, left=frames):
         return call(depth, left - 1) if left else sandbox.call("recurse", by="alice", depth=depth).value
 
-    assert call(24) == 24  # The method, 25 functions and 24 lambdas.
-    for depth in 25, 10**6:
-        with pytest.raises(Refused, match="TooDeep"):
+    assert call(90) == 90
+    for depth in 200, 10**6:
+        with pytest.raises(Refused, match="RecursionError"):
             call(depth)
 
 
-def test_a_stack_that_a_library_exhausts_is_never_a_result(sandbox):
-    assert rejection(sandbox.call, "parse", by="alice", text="[")[0] == "malformed"
-    signed = sandbox.sign_call("parse", by="alice", text="[" * 30_000)
-    call = SignedTransaction.decode(signed).id, signed
-    place = sandbox.height + 1, sandbox.time_ms + 1, sandbox._spec, sandbox.genesis.rules
-    refusal = try_calls(sandbox.state, [call], *place)[signed]
-    assert (refusal.rule, refusal.signer) == ("RecursionError", b"")
-    with pytest.raises(RecursionError):
-        sandbox.execute(sandbox.build([signed]))
+def test_a_method_can_handle_a_stack_that_a_library_exhausts(sandbox):
+    for text in "[", "[" * 30_000:
+        assert rejection(sandbox.call, "parse", by="alice", text=text)[0] == "malformed"
+
+
+def test_a_draft_or_an_approval_request_cannot_hold_a_call(sandbox):
+    held = encode_operations([sandbox.operation("call_application", by="alice", method="look")])
+    alice, salt, expires_ms = sandbox.account("alice"), bytes(16), sandbox.time_ms + 10**6
+    request = RequestApproval(alice, salt, step_digest(salt, held, bytes(32)), 1, expires_ms)
+    step = AddApprovalStep(request.id, alice, salt, held, bytes(32))
+    for operations in [PostDraft(alice, salt, held, expires_ms)], [request, step]:
+        result = sandbox.execute(sandbox.build([sandbox.sign(operations, "alice")]))
+        assert result.receipts()[0].code == Reason.BAD_DRAFT
+        assert result.rules[0] == "a draft or a request cannot call the application"
 
 
 def test_a_broken_invariant_is_named(sandbox):

@@ -1,0 +1,163 @@
+"""Gives every run of a method the same interpreter state, whoever calls it and whatever has run before.
+
+    could differ between nodes                  so each run gets
+    the stack that the caller has used          exactly ``STACK_LEVELS`` levels. The rest is filled with empty frames
+    the levels that a call of a builtin takes   no specialised instructions, which in Python 3.11 skip some levels
+    the levels that the ledger's code takes     RecursionError before it enters that code with too few levels left
+    the entries of ``functools`` caches         empty caches. A hit takes less stack than a miss
+    the decimal context, and context variables  a copy of the decimal context that the file has set, and no variables
+
+RecursionError is therefore an ordinary exception of a method. MemoryError is not, since only this node may have met it.
+The file is compiled so that each ``try`` and ``with`` records one before it can be handled.
+
+Minor versions of Python count levels differently, so the genesis names one.
+"""
+
+from __future__ import annotations
+
+import ast
+import builtins
+import contextvars
+import decimal
+import functools
+import sys
+from collections.abc import Callable
+from types import ModuleType
+from typing import Any, Final, TypeVar
+
+STACK_LEVELS: Final = 400
+"""The levels of a method. Each Python frame takes one, and in Python 3.11 so do most calls in C."""
+LEDGER_LEVELS: Final = 80
+"""The levels that must be left for a call of the context or the store."""
+_COUNTS_C_CALLS: Final = sys.version_info < (3, 12)
+_LEDGER_PROBE: Final[Any] = functools.reduce(lambda inner, _: (inner,), range(LEDGER_LEVELS), tuple[Any, ...]())
+_TOO_LOW: Final = (1,)
+_NO_TRACE: Final[Any] = getattr
+"""A trace function in C that traces nothing: ``getattr(frame, "call", None)`` is None."""
+_MEMORY_GUARD: Final = "__p2pledger_memory__"
+_T = TypeVar("_T")
+
+
+class _Run:
+    """The caches of one run, and whether it has met a MemoryError."""
+
+    __slots__ = ("caches", "lacks_memory")
+
+    def __init__(self) -> None:
+        self.caches: dict[object, Any] = {}
+        self.lacks_memory = False
+
+
+_run: Final = contextvars.ContextVar[_Run]("run")
+
+
+class StackUnavailable(RecursionError):
+    """The caller has left too little stack for a method. This is an error of the process, and never a result."""
+
+
+def _levels_left() -> int:
+    try:
+        sys.setrecursionlimit(*_TOO_LOW)  # Only this error tells the depth. A call with * is never specialised.
+    except RecursionError as error:
+        if depth := error.args[0].partition("recursion depth ")[2].partition(":")[0]:
+            return sys.getrecursionlimit() - int(depth) if depth.isdigit() else 0
+    return 0
+
+
+def call_with_stack(levels: int, function: Callable[[], _T]) -> _T:
+    """Call a function with exactly this many levels left. Raises StackUnavailable."""
+    if (excess := _levels_left() - levels) < 0:
+        raise StackUnavailable(f"an application needs {levels} free levels of Python's stack")
+    return _descend(excess, function)
+
+
+def _descend(levels: int, function: Callable[[], _T]) -> _T:
+    return _descend(levels - 1, function) if levels else function()
+
+
+def require_ledger_levels() -> None:
+    """Raise RecursionError unless ``LEDGER_LEVELS`` are left. The ledger's own need depends on its core and caches."""
+    if _COUNTS_C_CALLS:
+        isinstance(None, _LEDGER_PROBE)  # Each nested tuple takes a level, and this is faster than reading the depth.
+    elif _levels_left() < LEDGER_LEVELS:
+        raise RecursionError("maximum recursion depth exceeded")
+
+
+def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context) -> _T:
+    """Call a function as the table above describes. Raises MemoryError even if the function has handled it."""
+    run = _Run()
+
+    def start() -> _T:
+        _run.set(run)
+        decimal.setcontext(arithmetic.copy())
+        if not _COUNTS_C_CALLS or sys.gettrace() is not None:  # A debugger also turns specialisation off.
+            return function()
+        sys.settrace(_NO_TRACE)
+        try:
+            return function()
+        finally:
+            # Python removes a trace function that finds the stack full. What has run since then does not count.
+            if sys.gettrace() is None:
+                raise RecursionError("maximum recursion depth exceeded")
+            sys.settrace(None)
+
+    try:
+        return contextvars.Context().run(call_with_stack, STACK_LEVELS, start)
+    finally:
+        if run.lacks_memory:
+            raise MemoryError
+
+
+def execute_file(source: bytes, path: str, module: ModuleType) -> decimal.Context:
+    """Execute an application's file in a module, and return the decimal context that it leaves."""
+    tree = ast.parse(source, path)
+    for node in list(ast.walk(tree)):
+        if isinstance(node, ast.Try | ast.TryStar | ast.With):
+            record = ast.Expr(ast.Call(ast.Name(_MEMORY_GUARD, ast.Load()), [], []))
+            handler = ast.ExceptHandler(ast.Name("MemoryError", ast.Load()), None, [record, ast.Raise()])
+            node.body = [ast.Try(node.body, [handler], [], [])]
+    code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True, optimize=0)
+    vars(module)["__builtins__"] = vars(builtins) | {"__import__": _import, _MEMORY_GUARD: _record_memory_error}
+    traps: list[Any] = [decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow]
+    with decimal.localcontext(decimal.Context(28, decimal.ROUND_HALF_EVEN, -999_999, 999_999, 1, 0, [], traps)):
+        exec(code, vars(module))
+        return decimal.getcontext().copy()
+
+
+def _record_memory_error() -> None:
+    if run := _run.get(None):
+        run.lacks_memory = True
+
+
+def _import(*arguments: Any, **options: Any) -> ModuleType:
+    with decimal.localcontext():  # A package may set the context, but only in the process that first imports it.
+        module = builtins.__import__(*arguments, **options)
+    return _FUNCTOOLS if module is functools else module
+
+
+def _lru_cache(maxsize: Any = 128, typed: bool = False) -> Any:
+    """Like ``functools.lru_cache``, but each run has its own entries."""
+    if callable(maxsize):
+        return _lru_cache()(maxsize)
+
+    def decorate(function: Callable[..., Any]) -> Any:
+        cache_anew = functools.lru_cache(maxsize, typed)
+        outside = cache_anew(function)
+
+        def current() -> Any:
+            if (run := _run.get(None)) is None:
+                return outside
+            return run.caches.get(outside) or run.caches.setdefault(outside, cache_anew(function))
+
+        @functools.wraps(function)
+        def cached(*arguments: Any, **options: Any) -> Any:
+            return current()(*arguments, **options)
+
+        vars(cached).update(cache_info=lambda: current().cache_info(), cache_clear=lambda: current().cache_clear())
+        return cached
+
+    return decorate
+
+
+_FUNCTOOLS: Final = ModuleType("functools")
+vars(_FUNCTOOLS).update(vars(functools), lru_cache=_lru_cache, cache=_lru_cache(None))

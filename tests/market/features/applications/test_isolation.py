@@ -1,0 +1,207 @@
+"""A call's result depends on nothing but the state: not on the stack, on caches, or on an earlier rollback."""
+
+import tracemalloc
+from contextlib import suppress
+from dataclasses import replace
+
+import pytest
+
+import p2pledger
+from p2pledger.application import Account
+from p2pledger.engine.directory.applications import install_applications
+from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.validation import Sandbox
+from tests.cli.conftest import p2pledger_process as p2pledger_process
+from tests.cluster.institutions.conftest import market as market
+from tests.market.features.applications.probe import CASH, Probe
+
+HEAD = """
+import contextlib, decimal, functools, json, re
+from p2pledger.application import Account, Application, Context, Reject, query, scheduled, transaction
+"""
+
+
+def write(path, body):
+    path.write_text(f"{HEAD}{body}\n# {path}\n")
+    return f"{path}:App"
+
+
+def at_depth(frames, function):
+    return at_depth(frames - 1, function) if frames else function()
+
+
+def root_after(sandbox, block):
+    (other := sandbox.copy()).execute(block)
+    return other.state.root()
+
+
+CACHED = """
+@functools.cache
+def price(number):
+    return 100 if number == 0 else price(number - 1) * 101 // 100
+
+class App(Application):
+    @transaction
+    def buy(self, ctx: Context, number: int) -> None:
+        ctx.store["price", number] = price(number)
+
+    @query
+    def quote(self, ctx: Context, number: int) -> int:
+        return price(number)
+"""
+
+
+def test_a_query_does_not_change_the_result_of_a_pure_cached_function(tmp_path):
+    sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", CACHED))
+    block = sandbox.build([sandbox.sign_call("buy", by="alice", number=60)])
+    before = root_after(sandbox, block)
+    sandbox.query("quote", number=30)
+    assert root_after(sandbox, block) == before
+
+
+FILTERED = """
+class App(Application):
+    @transaction
+    def count(self, ctx: Context, without: list[str]) -> int:
+        keys = (key for key, _ in ctx.store.scan("item"))
+        for word in without:
+            keys = (key for key in keys if word not in key)
+        return len(list(keys))
+"""
+
+
+def test_generator_expressions_count_as_nested_calls(tmp_path):
+    sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", FILTERED))
+    assert sandbox.call("count", by="alice", without=["x"] * 100).value == 0
+    for count in *range(300, 410, 7), 2_000:  # Some of them reach the store with the last levels of the stack.
+        with suppress(p2pledger.Refused):
+            sandbox.call("count", by="alice", without=["x"] * count)
+    with pytest.raises(p2pledger.Refused, match="RecursionError"):
+        sandbox.call("count", by="alice", without=["x"] * 2_000)
+
+
+SUPPRESSED = """
+class App(Application):
+    @transaction
+    def register(self, ctx: Context, text: str) -> None:
+        is_valid = False
+        with contextlib.suppress(Exception):
+            json.loads(text)
+            is_valid = True
+        ctx.store["valid"] = is_valid
+"""
+
+
+def test_a_suppressed_recursion_error_has_one_result(tmp_path):
+    sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", SUPPRESSED))
+    block, roots = sandbox.build([sandbox.sign_call("register", by="alice", text="[" * 850 + "]" * 850)]), set()
+    for frames in 0, 150:
+        roots.add(at_depth(frames, lambda: root_after(sandbox, block)))
+    assert len(roots) == 1
+
+
+PAYROLL = """
+class App(Application):
+    def setup(self, ctx: Context):
+        for number, name in enumerate(["nobody", "bob", "bob"]):
+            ctx.store["owed", number] = Account.of_member(name)
+
+    @transaction
+    def settle(self, ctx: Context) -> None:
+        ctx.accept("EUR@BANK", ctx.paid("EUR@BANK"))
+        for _, creditor in ctx.store.scan("owed"):
+            keys = [key for key, each in ctx.store.scan("owed") if each == creditor]
+            try:
+                ctx.pay(creditor, "EUR@BANK", 10)  # Once for each creditor.
+            except Reject:
+                continue
+            for key in keys:
+                del ctx.store[key]
+
+    @query
+    def left(self, ctx: Context) -> int:
+        return ctx.balance("EUR@BANK")
+"""
+
+
+@pytest.mark.parametrize("first", ["alice", "nobody"])
+def test_a_scan_sees_deletions_after_a_refused_payout(tmp_path, first):
+    body = PAYROLL.replace('"nobody"', repr(first))
+    sandbox = Sandbox(["alice", "bob"], {CASH: 100}, application=write(tmp_path / "a.py", body))
+    sandbox.call("settle", by="alice", pay={CASH: 100})
+    assert sandbox.query("left").value == (80 if first == "alice" else 90)
+
+
+def test_malformed_arguments_are_refused_before_memory_is_allocated():
+    sandbox, alice = Sandbox(["alice"], application=Probe), bytes(Account.of_member("alice"))
+    arguments = (b"\xdc\x7f\xff" * 1_000).ljust(32_768, b"\xc1")
+    block = sandbox.build([sandbox.sign([CallApplication(alice, "put", arguments)], "alice")])
+    tracemalloc.start()
+    sandbox.execute(block)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < 8 * 2**20
+
+
+def receipts_at_depths(sandbox, block):
+    """Return the distinct results of a block, from several depths, and before and after Python specialises the code."""
+    return {at_depth(frames, lambda: root_after(sandbox, block)) for frames in (0, 1, 150) * 4}
+
+
+NESTED = """
+def descend(depth):
+    return depth and 1 + max(map(descend, [depth - 1]))
+
+class App(Application):
+    @transaction
+    def deepest(self, ctx: Context, how: str) -> int:
+        def read(depth):
+            return read(depth - 1) if depth else ctx.store.get("row") or ctx.balance("EUR@BANK")
+
+        def parse(depth):
+            with contextlib.suppress(ValueError):
+                json.loads("[" * depth)
+
+        low, high = 0, 2_000
+        while high - low > 1:
+            try:
+                locals()[how]((low + high) // 2)
+                low = (low + high) // 2
+            except RecursionError:
+                high = (low + high) // 2
+        return low
+
+    @transaction
+    def recurse(self, ctx: Context, depth: int) -> int:
+        return descend(depth)
+
+    @transaction
+    def hide(self, ctx: Context) -> None:
+        with contextlib.suppress(Exception):
+            raise MemoryError
+"""
+
+
+@pytest.mark.parametrize("how", ["read", "parse"])
+def test_the_end_of_the_stack_is_at_the_same_place_in_every_run(tmp_path, how):
+    sandbox = Sandbox(["alice"], {CASH: 1}, application=write(tmp_path / "a.py", NESTED))
+    assert len(receipts_at_depths(sandbox, sandbox.build([sandbox.sign_call("deepest", by="alice", how=how)]))) == 1
+
+
+def test_the_limit_on_recursion_does_not_depend_on_specialisation(tmp_path):
+    sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", NESTED))
+    block = sandbox.build([sandbox.sign_call("recurse", by="alice", depth=depth) for depth in range(90, 420, 10)])
+    assert len(receipts_at_depths(sandbox, block)) == 1
+    assert {receipt.succeeded for receipt in sandbox.execute(block).receipts()} == {True, False}
+
+
+def test_a_suppressed_memory_error_is_never_a_result(tmp_path):
+    with pytest.raises(MemoryError):
+        Sandbox(["alice"], application=write(tmp_path / "a.py", NESTED)).call("hide", by="alice")
+
+
+def test_a_node_needs_the_python_version_of_the_genesis(sandbox, tmp_path):
+    genesis = replace(sandbox.genesis, application=replace(sandbox.genesis.application, python="3.99"))
+    assert type(genesis).decode(genesis.encode()).application.python == "3.99"
+    with pytest.raises(p2pledger.BadConfiguration, match=r"needs Python 3\.99"):
+        install_applications(tmp_path, genesis, None)
