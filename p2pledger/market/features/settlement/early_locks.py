@@ -2,31 +2,36 @@
 
 Any participant can lock a trade, and nobody can undo that. A counterparty could otherwise reserve a firm's units for
 weeks, and make it fail today.
+
+The search for earlier trades is bounded, and a lock is refused only for a shortfall that the search has proved. Anybody
+can add to a firm's open instructions, so their number must not be a reason. The holding's queue is read first: it has
+only agreed trades, and a deliverer can put any of them there by giving it priority.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.queue.listing import free_units_needed
-from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.market.reading.indexes import is_complete, key_parts
+from p2pledger.market.features.settlement.queue.rows import WaitByRank
+from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
+from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import LockInstruction
 from p2pledger.primitives.reasons import Reason
 
-MAX_STEPS: Final = 1_024
-"""The most open instructions and legs of earlier trades that one lock reads."""
+MAX_STEPS: Final = 2_048
+"""The most instructions that one lock reads. An earlier trade takes a further step for each eight legs."""
+_LEGS_PER_STEP: Final = 8
 NEEDED_EARLIER: Final = "earlier trades need the units; their deliverer must agree"
-TOO_MANY_TRADES: Final = "a deliverer with so many open trades must agree"
 
 
 def require_earlier_trades_covered(
@@ -35,34 +40,47 @@ def require_earlier_trades_covered(
     """After a lock has reserved units of these holdings, refuse if that leaves a silent deliverer short earlier."""
     agreeing = {signer_of(books, account) for account in (operation.by, *operation.agreed_by)}
     holdings = [each for each in taken if signer_of(books, each[16:]) not in agreeing]
-    if not holdings:
-        return
-    owed, has_read_all = _earlier_deliveries(books, place, holdings, locked.effective_day)
+    owed = _earlier_deliveries(books, place, holdings, locked.effective_day)
     if any(owed[each] and usable_units(books, place, each[16:], each[:16]) < owed[each] for each in holdings):
         raise Refused(Reason.NOT_PERMITTED, NEEDED_EARLIER)
-    is_early = require_calendar(books, locked.calendar).day_of(place.time_ms) < locked.effective_day
-    if is_early and not has_read_all:
-        raise Refused(Reason.NOT_PERMITTED, TOO_MANY_TRADES)
 
 
-def _earlier_deliveries(
-    books: Books, place: BlockContext, holdings: list[bytes], day: int
-) -> tuple[Counter[bytes], bool]:
-    """Sum the needs of these holders' agreed, unlocked trades before a day. Also return whether all were read."""
+def _earlier_deliveries(books: Books, place: BlockContext, holdings: Sequence[bytes], day: int) -> Counter[bytes]:
+    """Sum the needs of these holders' agreed, unlocked trades before a day, as far as the search reaches."""
     owed, seen, steps = Counter[bytes](), set[bytes](), 0
-    if not is_complete(books, OPEN_INSTRUCTIONS.gate):
-        return owed, False
-    accounts = dict.fromkeys(holding[16:] for holding in holdings)
-    prefixes = (prefix for account in accounts for prefix in key_parts(books.state, OPEN_INSTRUCTIONS, account, b""))
-    for identifier, row in (found for prefix in prefixes for found in books.rows(InstructionRow, prefix)):
+    for identifier, row in chain(_queued_trades(books, holdings), _open_instructions(books, holdings)):
         is_waiting = row.is_open and row.is_principal and row.is_agreed and not row.is_locked
         is_earlier = is_waiting and row.effective_day < day and identifier not in seen
-        cost = 1 + (row.leg_count if is_earlier else 0)
+        cost = 1 + (row.leg_count // _LEGS_PER_STEP if is_earlier else 0)
         steps += cost
-        if steps > MAX_STEPS or not place.effort.has_room(cost * SEARCH_STEP_WORK):
-            return owed, False
-        place.effort.add(cost * SEARCH_STEP_WORK)
+        if steps > MAX_STEPS:
+            break
+        _charge(place, cost * SEARCH_STEP_WORK)
         if is_earlier:
             seen.add(identifier)
             owed.update(free_units_needed(books, identifier, row))
-    return owed, True
+    return owed
+
+
+def _charge(place: BlockContext, work: int) -> None:
+    """Refuse if the search cannot be paid for. Ending it early would let the sender hide trades."""
+    if place.effort.has_room(work):
+        place.effort.add(work)
+    elif place.effort.limit:
+        raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
+    else:
+        raise Refused(Reason.BLOCK_FULL)  # Others have spent the block's budget, so the sender tries again.
+
+
+def _queued_trades(books: Books, holdings: Sequence[bytes]) -> Iterator[tuple[bytes, InstructionRow]]:
+    """Yield the best-ranked trades that wait on each holding. They take at most half of the search."""
+    for holding in holdings:
+        entries = books.rows(WaitByRank, WaitByRank.prefix(holding))
+        for _, entry in islice(entries, MAX_STEPS // 2 // len(holdings)):
+            yield entry.instruction, require_instruction(books, entry.instruction)
+
+
+def _open_instructions(books: Books, holdings: Sequence[bytes]) -> Iterator[tuple[bytes, InstructionRow]]:
+    for account in dict.fromkeys(holding[16:] for holding in holdings):
+        for prefix in key_parts(books.state, OPEN_INSTRUCTIONS, account, b""):
+            yield from books.rows(InstructionRow, prefix)

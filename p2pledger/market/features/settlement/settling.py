@@ -454,7 +454,8 @@ class LockInstructionRule:
     changes     the units move from free to settling; the time, rules version and calendar times are recorded;
                 settlement is scheduled. Nothing, if it has settled in a real-time market
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
-                bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, the guards
+                bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, block_full,
+                the guards
     """
 
     def must_sign(self, books: Books, operation: LockInstruction) -> Iterator[bytes]:

@@ -2,11 +2,15 @@
 
 import pytest
 
+from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.settlement import early_locks
-from p2pledger.market.features.settlement.early_locks import NEEDED_EARLIER, TOO_MANY_TRADES
+from p2pledger.market.features.settlement.early_locks import NEEDED_EARLIER
+from p2pledger.market.features.settlement.settling import LockInstructionRule
+from p2pledger.primitives.market.fails import SetPriority
 from p2pledger.primitives.market.instructions import LockInstruction
+from p2pledger.primitives.reasons import Reason
 from tests.market.features.settlement.fails import ALICE, CAROL
-from tests.market.features.settlement.queued import opened, settled, trade
+from tests.market.features.settlement.queued import many, opened, settled, trade
 from tests.market.trading import TODAY, at, dvp, instruct, lock, state
 
 
@@ -53,11 +57,40 @@ def test_the_deliverer_may_lock_or_agree():
     assert state(world, later).is_locked
 
 
-def test_a_deliverer_with_too_many_trades_to_read_must_agree_before_the_date(monkeypatch):
-    monkeypatch.setattr(early_locks, "MAX_STEPS", 1)
-    world, earlier, later = two_sales(1, TODAY)
-    world.refuse("not_permitted", lock(later, "carol"), "carol", rule=TOO_MANY_TRADES)
-    world.do(lock(earlier, "bob"), "bob")
+def test_a_busy_deliverer_with_ample_units_need_not_agree(monkeypatch):
+    monkeypatch.setattr(early_locks, "MAX_STEPS", 8)
+    world, _, later = two_sales(1)
+    many(world, 20, seller="alice")
+    world.do(lock(later, "carol"), "carol")
+
+
+def allege(world, count):
+    world.do([instruct("dave", dvp("alice", "dave", 900), "alice", calendar="TARGET") for _ in range(count)], "dave")
+
+
+def test_a_strangers_allegements_stop_no_lock(monkeypatch):
+    monkeypatch.setattr(early_locks, "MAX_STEPS", 8)
+    world, _, later = two_sales(500)
+    allege(world, 40)
+    world.do(lock(later, "carol"), "carol")
+
+
+def test_allegements_cannot_hide_a_trade_with_priority(monkeypatch):
+    monkeypatch.setattr(early_locks, "MAX_STEPS", 2)
+    world, earlier, later = two_sales()
+    world.do(SetPriority(earlier, ALICE, True), "alice")
+    allege(world, 100)
+    world.refuse("not_permitted", lock(later, "carol"), "carol", rule=NEEDED_EARLIER)
+
+
+@pytest.mark.parametrize(("limit", "reason"), [(0, Reason.BLOCK_FULL), (1, Reason.NOT_PERMITTED)])
+def test_a_search_without_budget_is_not_cut_short(limit, reason):
+    world, _, later = two_sales()
+    place = world.place
+    place.effort.begin(limit, is_simple=False)
+    with pytest.raises(Refused) as caught:
+        LockInstructionRule().execute(world.books, lock(later, "carol"), place)
+    assert (caught.value.reason, caught.value.rule == NEEDED_EARLIER) == (reason, False)
 
 
 def test_version_8_lets_any_participant_lock():
