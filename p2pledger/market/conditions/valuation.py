@@ -38,6 +38,7 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = ["Valuation", "is_haircut"]
 
+ANY_AGE: Final = 2**32
 _LAPSE_PRICE_DAYS: Final = 7
 """The maximum age, in days, of the price at which a lapsing subscription right is valued.
 
@@ -136,6 +137,18 @@ class Valuation:
             published = max(Fraction(0), self.told.price(asset, self.day, is_historic=self.is_historic))
         above, below = (10 ** require_asset(self.books, each).decimals for each in (self.money, asset))
         return DatedPrice(published * Fraction(above, ONE * below), day)
+
+    def last_price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction | None:
+        """Return the newest price less the haircut, however old it is; None if there is none."""
+        assert isinstance(self.told, Published), "collateral is valued at the prices of the ledger"
+        try:
+            return replace(self, told=replace(self.told, greatest_age=ANY_AGE)).price(asset, haircut)
+        except InvalidInput:
+            return None
+
+    def have_publishers_stopped(self, assets: Iterable[bytes]) -> bool:
+        """Return whether none of the securities among these assets has a fresh price."""
+        return not any(self.dated_price_or_par(asset) for asset in assets if not currency_of(asset))
 
     def dated_price_or_par(self, asset: bytes) -> DatedPrice | None:
         """Return the published price; else par for another bank's money in the same currency; else None."""

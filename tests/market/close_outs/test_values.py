@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.market.features.netting import penalties
 from p2pledger.market.features.netting.invariants import check_netting
-from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.calendars import CloseDay
@@ -19,7 +19,7 @@ from tests.market.features.repo import repos
 from tests.market.features.repo.repos import ALICE, BOB, DAVE, until, world  # noqa: F401
 from tests.market.features.settlement.fails import RULES, run
 from tests.market.market_world import BOND, CASH, account
-from tests.market.trading import TODAY, at
+from tests.market.trading import TODAY, at, state
 
 DEALER = account("dealer")
 
@@ -134,4 +134,26 @@ def test_two_members_gain_nothing_from_the_central_counterparty_above_their_caps
     owed = sum(amount for (debtor, _, _), amount in debts(market).items() if debtor == DEALER)
     assert market.free("dealer", CASH) + 120 * market.free("dealer", BOND) - owed == 1_200
     assert debts(market)[ALICE, BOB, CASH] == 200
+    assert not list(check_netting(market.version))
+
+
+def test_retained_securities_return_in_the_block_that_ends_the_debt(world):  # noqa: F811
+    world.do(replace(repos.TERMS, greatest_age=0), *repos.BOTH)
+    repos.started(world, repos.PLEDGED_REPO, end_day=TODAY + 1)
+    repos.spend(world)
+    until(world, 3)
+    world.do(repos.CLOSE_OUT, "bob")
+    until(world, 3, 15)
+    world.do(Transfer(DAVE, ALICE, CASH, 9_000), "dave")
+    run(world, world.now_ms + 60_000)
+    assert (debts(world), world.free("alice", BOND)) == ({}, 1_000)
+
+
+@pytest.mark.parametrize(("price", "is_guaranteed"), [(700, True), (699, False)])
+def test_a_side_that_cannot_settle_at_once_needs_room_under_the_suretys_cap(price, is_guaranteed):
+    market = cleared()
+    market.do(Transfer(DEALER, DAVE, CASH, 50_000), "dealer")
+    sale = trade(market, "alice", "bob", 10, price)
+    run(market, at(TODAY, 11))
+    assert (state(market, sale).rule == NOVATED) is is_guaranteed
     assert not list(check_netting(market.version))

@@ -15,6 +15,7 @@ from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, WithdrawAction
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
+from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
@@ -235,3 +236,15 @@ def test_other_actions_stay_out_of_the_ex_period(other, is_accepted, is_bonus_fi
         world.do(second, *SIGNERS)
     else:
         world.refuse("bad_action", second, *SIGNERS)
+
+
+@pytest.mark.parametrize("part", [100, 5], ids=["control", "parts of 5"])
+def test_an_ex_trade_that_settles_in_parts_leaves_the_bonus_with_its_seller(part):
+    world, _ = with_bonus()
+    world.do(calendar(), "operator", at_ms=at(EX, 9))
+    days = {"trade_day": EX, "settle_day": EX, "calendar": "TARGET"}
+    sale = instruct("alice", dvp("alice", "bob", 100, 1_000), "bob", **days)
+    world.do([sale, affirm(sale, "bob"), AllowPartial(ALICE, True), AllowPartial(BOB, True)], "alice", "bob")
+    for _ in range(100 // part - 1):
+        world.do(SettlePart(sale.id, BOB, BOND, part), "bob")
+    assert finish(world) == (1_000, 1_200)

@@ -174,10 +174,7 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     mark, margin = books.savepoint(), books.row(MarginRow, MarginRow.key(identifier))
     with_income, is_accrued = row, place.has(Gate.CLOSE_OUT_VALUES)
     if is_accrued and margin is None:
-        due_ms = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY)
-        late = row.owed_to_by()
-        late.update(late_income(books, place, row, due_ms))
-        with_income = row.owing(place, late)
+        with_income = _with_late_income(books, place, row, contract, today)
     balance, is_forfeit = _balance(books, place, with_income, contract, margin, defaulter, today)
     balance, _, _ = with_proceeds(books, place, row, balance)
     pledged = Counter({(account, asset): amount for account, asset, amount in pledges_of(books, identifier)})
@@ -227,6 +224,19 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         claim = row.other(defaulter), defaulter, asset, amount, DebtCause.COLLATERAL, identifier
         owe(books, place, *claim, secures=unpaid, is_outturn=asset in outturns)
     return ""
+
+
+def _with_late_income(
+    books: Books, place: BlockContext, row: ContractRow, contract: Contract, today: int
+) -> ContractRow:
+    """Add the income that late deliveries have missed to the open payments, unless it lacks a price that they have."""
+    due_ms, late = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY), row.owed_to_by()
+    income = late_income(books, place, row, due_ms)
+    is_netted = bool(income) and _is_exchange(late) and _net(books, place, row, contract, late, today) is not None
+    for asset, amount in sorted(income.items()):
+        if not is_netted or _net(books, place, row, contract, {**late, asset: amount}, today) is not None:
+            late[asset] += amount
+    return row.owing(place, late)
 
 
 def _unit_value(valuation: Valuation, place: BlockContext, asset: bytes, *, has_income: bool = True) -> Fraction | None:

@@ -10,8 +10,8 @@ published price less the haircut.
     excess collateral        money is returned; securities stay until the other party releases them
 
 The deadline is the cut-off at the end of ``gracePeriod``, and ``conditions/margin_calls.py`` has the life of a call.
-A security without a fresh price counts as nothing, and the publishers get a task. Without a fresh mark, or without any
-price for a loan's collateral, nothing moves and no party defaults.
+A security without a fresh price counts as nothing, and the publishers get a task. Without a fresh mark, nothing
+moves and no party defaults.
 """
 
 from __future__ import annotations
@@ -32,7 +32,6 @@ from p2pledger.market.conditions.margin_calls import (
     revalue_calls,
     total_of,
 )
-from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation, is_haircut
 from p2pledger.market.contracts.moments import DAY, day_of
 from p2pledger.market.contracts.running import Contract
@@ -170,18 +169,17 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
 def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> tuple[int, str]:
     """Return the value of a side's collateral after haircuts, and the first price that is missing.
 
-    Raise InvalidInput ``not_observed`` if there is no mark and no security has a price.
+    A security without a fresh price counts as nothing or, if the publishers have stopped, at its last price.
     """
-    value, errors, is_published = 0, [], bool(margin.terms.mark)
+    value, untold = 0, ""
     for asset, units, haircut in collateral_of(valuation.books, margin, side):
         try:
             value += valuation.worth(asset, units, haircut)
-            is_published |= bool(units) and not currency_of(asset)
         except InvalidInput as error:
-            errors.append(error)
-    if errors and not is_published:
-        raise errors[0]
-    return value, errors[0].what if errors else ""
+            untold = untold or error.what
+            if not margin.terms.mark and valuation.have_publishers_stopped(margin.haircuts):
+                value += int(units * (valuation.last_price(asset, haircut) or 0))
+    return value, untold
 
 
 def _with_penalties(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> ContractRow:

@@ -152,7 +152,9 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
 def novate_in(cycle: Cycle, trade: Trade, failing: Collection[bytes]) -> dict[bytes, Trade]:
     """Novate a trade of a cycle to the central counterparty at today's prices. Return each account's side, or {}."""
     books, place, market = cycle.books, cycle.place, cycle.market
-    return novate_within_caps(books, place, market, trade, Prices.at(books, place, market), failing)
+    return novate_within_caps(
+        books, place, market, trade, Prices.at(books, place, market), failing, cycle.return_surplus
+    )
 
 
 def _settles_committed(cycle: Cycle, trade: Trade) -> bool:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from functools import partial
 from math import ceil
-from typing import Annotated, ClassVar, Final
+from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
@@ -26,7 +26,7 @@ from p2pledger.market.conditions.orders import OrderRow, attachments_of
 from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.reorganisations import changes_since, converting_assets, scope_of
-from p2pledger.market.conditions.valuation import DatedPrice, Valuation
+from p2pledger.market.conditions.valuation import ANY_AGE, DatedPrice, Valuation
 from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -39,8 +39,6 @@ from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "order_on_cover", "share_cover"]
-
-_ANY_AGE: Final = 2**32
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,7 +204,7 @@ class Prices:
             try:
                 return self._valuation_of(published, asset).dated_price(asset)
             except InvalidInput:
-                return self._valuation_of(replace(published, greatest_age=_ANY_AGE), asset).dated_price(asset)
+                return self._valuation_of(replace(published, greatest_age=ANY_AGE), asset).dated_price(asset)
 
         if asset not in self._newest:
             self._newest[asset] = self._fix(price)
@@ -218,7 +216,7 @@ class Prices:
         day = min([self._day, *(each.terms.record_day for each in changes[:1])])
 
         def price(published: Published) -> DatedPrice:
-            prices = replace(published, greatest_age=_ANY_AGE), self._market.money, day
+            prices = replace(published, greatest_age=ANY_AGE), self._market.money, day
             return self._valuation(*prices, is_historic=True).dated_price(asset)
 
         return self._fix(price)

@@ -23,6 +23,8 @@ from p2pledger.market.conditions.debts import reserved_for_debts
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.markets import MarketRow, has_defaulted
 from p2pledger.market.conditions.money import holds_locked_trades
+from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.market.features.settlement.credit.usage import draw_for_cycle, drawn_for_cycle, recommit
 from p2pledger.market.features.settlement.rows import NEVER, InstructionRow, LegRow, Moment, require_instruction
 from p2pledger.market.holdings.buckets import FREE_SPOT
@@ -373,6 +375,16 @@ class Cycle:
             self.set_short(position, True)
         if drawn:
             recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))
+
+    def return_surplus(self, trade: Trade) -> None:
+        """Return what was paid in for a trade that has left the nets. Units that may be committed to others stay."""
+        for leg in trade.principal:
+            asset, account, net = leg.asset, leg.giver, self.net(leg.asset + leg.giver)
+            amount = min(leg.amount, net.paid_in + min(0, net.net))
+            if amount > 0 and not any(self.books.rows(CommitmentRow, CommitmentRow.prefix(account, asset))):
+                route = account, self.spot, account, FREE_SPOT
+                move(self.books, self.place, Movement(asset, *route, amount, Cause.RETURN, 0, self.purpose))
+                self.put_net(asset + account, replace(net, paid_in=net.paid_in - amount))
 
     def is_held(self) -> bool:
         """Return whether a quarantine of the market's money keeps this cash cycle from closing.

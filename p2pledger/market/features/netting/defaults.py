@@ -177,7 +177,7 @@ def advance_default(books: Books, place: BlockContext, market: MarketRow, identi
     claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
     prices = Prices(books, market, row.declared.time_ms, place.rules_version)
     cost += share_cover(books, place, market, row.account, claims, prices)
-    if place.has(Gate.CLOSE_OUT_VALUES):
+    if place.has(Gate.CLOSE_OUT_VALUES) and not has_sides(books, market, row.account):
         after, penalty_cost = pay_penalties_from_cover(books, place, market, row.account, prices, row.penalty_cursor)
         books.put(
             DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), penalty_cursor=after)

@@ -6,8 +6,8 @@ A member's *exposure* is the sum of the positive replacement costs of its open s
 penalties to the central counterparty. Gains do not offset losses, because a member can choose which sides to settle.
 
 A trade is novated only if the failing member's exposure then stays within its cap. If the side of a performing member
-exceeds her cap, the failing one is *surety* for the excess until that side has ended. So her cap never ends her
-guarantee, and two members together cannot take more from the central counterparty than their caps.
+exceeds her cap, it settles at once, gross. If it cannot, the failing member is *surety* for the excess, within its own
+cap, until that side has ended. So two members cannot take more from the central counterparty than their caps.
 
 A side does not expire, and if it is cancelled, its replacement cost becomes an obligation. Only a side in a successor
 with holder rules or restrictions expires, once it has a price, because these may bar its receiver or the central
@@ -19,13 +19,13 @@ each side just before each cycle: it revalues an open side, and releases one tha
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.claims import HolderRules
@@ -35,7 +35,7 @@ from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
-from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
+from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate, side_id
 from p2pledger.market.features.netting.penalties import pay_penalties_from_cover, penalties_to_central
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.added_charges import collect_added_charges
@@ -53,6 +53,7 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.settling import settle_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -143,12 +144,21 @@ def release_side(books: Books, place: BlockContext, market: MarketRow, account: 
     """
     row = books.row(Guarantee, Guarantee.key(market.id, account, side))
     set_cost(books, market, account, side, None)
-    if row is None or (borne := min(row.surety_amount, cost)) <= 0:
+    if row is None or not row.surety:
         return 0
     prices = Prices.at(books, place, market)
-    _claim(books, place, market, row.surety, market.central_counterparty, borne, prices)
-    _claim(books, place, market, account, row.surety, borne, prices)
+    if borne := max(0, min(row.surety_amount, cost)):
+        _claim(books, place, market, row.surety, market.central_counterparty, borne, prices)
+        _claim(books, place, market, account, row.surety, borne, prices)
+    _pay_last_penalties(books, place, market, row.surety, prices)
     return borne
+
+
+def _pay_last_penalties(books: Books, place: BlockContext, market: MarketRow, account: bytes, prices: Prices) -> None:
+    """Pay a closed-out member's penalties from its cover, once that secures no side."""
+    if place.has(Gate.CLOSE_OUT_VALUES) and _is_closed_out(books, market, account):
+        if not has_sides(books, market, account):
+            pay_penalties_from_cover(books, place, market, account, prices)
 
 
 def _is_closed_out(books: Books, market: MarketRow, account: bytes) -> bool:
@@ -175,10 +185,18 @@ def note_assets(books: Books, key: bytes) -> None:
 
 
 def novate_within_caps(
-    books: Books, place: BlockContext, market: MarketRow, trade: Trade, prices: Prices, failing: Collection[bytes]
+    books: Books,
+    place: BlockContext,
+    market: MarketRow,
+    trade: Trade,
+    prices: Prices,
+    failing: Collection[bytes],
+    before_settling: Callable[[Trade], None] = lambda side: None,
 ) -> dict[bytes, Trade]:
-    """Novate a guaranteed trade and return each account's side. If a cap would be exceeded, change nothing and return
-    {}. ``failing`` has the members that cause the novation.
+    """Novate a guaranteed trade, and return the open sides by account; or change nothing and return {}.
+
+    ``failing`` has the members that cause the novation. ``before_settling`` frees the units of a side that must settle
+    at once.
 
     Without a published price, a venue's trade counts at its own price. Two members could agree on any price, so their
     own trade is then not guaranteed.
@@ -194,31 +212,63 @@ def novate_within_caps(
     surety = next((each for each in accounts if each in failing and place.has(Gate.FAILING_MEMBER_IS_SURETY)), b"")
     costs: dict[bytes, int] = {}
     excesses: dict[bytes, int] = {}
-    for account in sorted(accounts, key=lambda each: each == surety):
+    for account in accounts:
         cost, member = replacement_cost(books, prices, trade, account), member_of(books, market, account)
         if member is None or (cost is None and trade.row.origin is not Origin.VENUE):
             return {}
-        costs[account] = max(0, cost or 0)
-        needed = costs[account] + (sum(excesses.values()) if account == surety else 0)
+        costs[account] = needed = max(0, cost or 0)
         room = member.cap - exposure_to(books, place, market, account)
         if surety and account not in failing:
             is_ordered = needed and _is_ordered_first(books, place, market, account, trade)
-            excesses[account] = needed if is_ordered else max(0, needed - max(0, room))
+            if excess := needed if is_ordered else max(0, needed - max(0, room)):
+                excesses[account] = excess
         elif needed > room or (needed and _is_ordered_first(books, place, market, account, trade)):
             return {}
+    mark = books.savepoint() if excesses else None
     end_fail(books, place, trade.identifier, trade.row)
     sides = novate(books, market, trade, own_references=True)
     list_cancellation(books, place, trade.identifier, trade.row.trade_day)
     collect_added_charges(books, place, trade.identifier)
-    for account, side in sides.items():
+    for account, side in list(sides.items()):
         link_piece(books, side.identifier, trade.identifier)
+        if account in excesses and _settles_at_once(books, place, side, before_settling):
+            del sides[account], excesses[account]
+            continue
         set_cost(books, market, account, side.identifier, costs.get(account, 0))
-        if excess := excesses.get(account, 0):
-            guarantee = Guarantee(min(costs[account], U64_MAX), surety=surety, surety_amount=excess)
-            books.put(Guarantee, Guarantee.key(market.id, account, side.identifier), guarantee)
-            _add_to_sum(books, market, surety, excess)
         _schedule_review(books, place, market, account, side.identifier)
+    if mark is not None and not _stand_surety(books, place, market, trade, surety, excesses):
+        books.roll_back_to(mark)
+        return {}
     return sides
+
+
+def _settles_at_once(books: Books, place: BlockContext, side: Trade, prepare: Callable[[Trade], None]) -> bool:
+    mark = books.savepoint()
+    try:
+        prepare(side)
+        settle_instruction(books, place, side.identifier, require_instruction(books, side.identifier), 0)
+    except Refused:
+        books.roll_back_to(mark)
+        return False
+    return True
+
+
+def _stand_surety(
+    books: Books, place: BlockContext, market: MarketRow, trade: Trade, surety: bytes, excesses: Mapping[bytes, int]
+) -> bool:
+    """Make a member surety for the excesses of other accounts' sides. Return False if its cap cannot bear them."""
+    if not excesses:
+        return True
+    member = member_of(books, market, surety)
+    if member is None or exposure_to(books, place, market, surety) + sum(excesses.values()) > member.cap:
+        return False
+    for account, excess in excesses.items():
+        key = Guarantee.key(market.id, account, side_id(trade.identifier, account))
+        books.put(
+            Guarantee, key, replace(books.row(Guarantee, key) or Guarantee(0), surety=surety, surety_amount=excess)
+        )
+        _add_to_sum(books, market, surety, excess)
+    return not _is_ordered_first(books, place, market, surety, trade)
 
 
 def _is_ordered_first(books: Books, place: BlockContext, market: MarketRow, account: bytes, trade: Trade) -> bool:
@@ -316,6 +366,5 @@ def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes
     owed = cost if cost and (row.is_open or row.processing is Processing.CANCELLED) else 0
     if owed := owed - release_side(books, place, market, account, identifier, owed):
         _claim(books, place, market, account, market.central_counterparty, owed, prices)
-    if is_closed_out and place.has(Gate.CLOSE_OUT_VALUES):
-        pay_penalties_from_cover(books, place, market, account, prices)
+    _pay_last_penalties(books, place, market, account, prices)
     return False

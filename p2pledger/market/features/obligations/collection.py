@@ -44,6 +44,7 @@ from p2pledger.market.features.obligations.rows import (
     owe,
     queue_of,
     reduce,
+    release_retained,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
@@ -62,6 +63,7 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
     spot = held_spot(identifier) if row.cause is DebtCause.HELD else FREE_SPOT
     may_use_reserved = source == row.debtor and spot == FREE_SPOT and (not operation or _is_next(books, row))
     reduce(books, identifier, row, amount)
+    release_retained(books, place, row)
     if may_use_reserved:
         reserve(books, source, row.asset, -amount)
     route, purpose = (source, spot, row.creditor, FREE_SPOT), Purpose(row, identifier)

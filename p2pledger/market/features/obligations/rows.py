@@ -8,7 +8,8 @@ form a queue, oldest first, with one ``Collection`` row and one scheduled task (
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, ClassVar
+from itertools import islice
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
@@ -19,7 +20,7 @@ from p2pledger.market.conditions.corporate_actions import (
     redemption_of,
     require_action,
 )
-from p2pledger.market.conditions.debts import DOMAIN, Collection, Payable, collect_at, collection_id, reserve
+from p2pledger.market.conditions.debts import DOMAIN, Collection, Payable, collect_at, collection_id, reserve, wake
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.reorganisations import old_units_until_ms
@@ -34,6 +35,8 @@ from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import since
+
+_MAX_SEARCHED_CLAIMS: Final = 64
 
 
 @added_in(9, "CHARGE")
@@ -263,6 +266,21 @@ def end_retention(books: Books, identifier: bytes, row: Obligation) -> Obligatio
         books.put(Obligation, Obligation.key(identifier), row)
         _add_to_sums(books, row, row.amount)
     return row
+
+
+def release_retained(books: Books, place: BlockContext, ended: Obligation) -> None:
+    """After a close-out's debt has been reduced, reserve and collect what its creditor has retained for it.
+
+    Only the debtor's first claims are searched. Any others are collected at their next retry.
+    """
+    if not place.has(Gate.CLOSE_OUT_VALUES) or ended.cause not in (DebtCause.CONTRACT, DebtCause.REPO):
+        return
+    for key, _ in list(islice(books.rows(OwedTo, OwedTo.prefix(ended.debtor)), _MAX_SEARCHED_CLAIMS)):
+        row = listed(books, identifier := key[49:81])
+        if row.secures and row.reference == ended.reference and not is_retained(books, row):
+            end_retention(books, identifier, row)
+            reserve(books, row.debtor, row.asset)
+            wake(books, place, row.debtor, row.asset)
 
 
 def _change_amount(books: Books, identifier: bytes, row: Obligation, change: int) -> None:

@@ -16,7 +16,14 @@ from p2pledger.market.conditions import orders, permissions
 from p2pledger.market.conditions.markets import note_write_off
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.features.obligations.collection import pay
-from p2pledger.market.features.obligations.rows import DebtCause, Obligation, claim_income, obligation, reduce
+from p2pledger.market.features.obligations.rows import (
+    DebtCause,
+    Obligation,
+    claim_income,
+    obligation,
+    reduce,
+    release_retained,
+)
 from p2pledger.market.features.obligations.segregated import release_held
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.names import asset_text
@@ -101,6 +108,7 @@ class SetOffObligationsRule:
             _require_own_debt(row)
             _require_unordered(books, place, row)
             reduce(books, identifier, claim_income(books, place, identifier, row), amount)
+            release_retained(books, place, row)
 
     def _own(self, books: Books, account: bytes, identifier: bytes) -> Obligation:
         row = obligation(books, identifier)
@@ -134,6 +142,7 @@ class WriteOffObligationRule:
             raise Refused(Reason.BAD_OBLIGATION, rule="the customer is not its beneficiary")
         _require_unordered(books, place, row)
         reduce(books, operation.obligation, claim_income(books, place, operation.obligation, row), amount)
+        release_retained(books, place, row)
         if row.cause is DebtCause.CLEARING:
             note_write_off(books, operation.obligation, amount)
         elif row.cause is DebtCause.HELD:

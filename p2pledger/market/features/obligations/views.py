@@ -96,15 +96,15 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
-    """Yield each obligation that the reader may read, except retained collateral. Held money is not overdue."""
+    """Yield each obligation that the reader may read. Held money and retained collateral are not overdue."""
     books, subjects = read.books, read.subjects
     rows: Iterable[Obligation] = (row for _, row in books.rows(Obligation))
     if subjects:
         claims = (row for _, _, row in owed_to(books, subjects) if row.debtor not in subjects)
         rows = chain((row for _, _, row in owed_by(books, subjects)), claims)
     for row in rows:
-        if read.scope.may_read_any((row.debtor, row.creditor)) and not is_retained(books, row):
-            is_held = row.cause is DebtCause.HELD
+        if read.scope.may_read_any((row.debtor, row.creditor)):
+            is_held = row.cause is DebtCause.HELD or is_retained(books, row)
             yield Receivable(row.creditor, row.debtor, row.asset, "conditional" if is_held else "overdue", row.amount)
 
 

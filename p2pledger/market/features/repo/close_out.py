@@ -4,6 +4,7 @@ Securities whose title has passed stay in place and are set off against the cash
 and other pledges are released. The remainder is an obligation, which may be a surplus owed to the defaulter.
 
 Securities without a price count as nothing, and whoever then holds them owes them back. The defaulter performs first.
+While it owes securities, the other side also keeps the rest of its pledges, and owes them back.
 
 The closing side states the prices that it obtained. The ledger cannot observe an external sale, so it requires them to
 be within the agreed tolerance of the published prices.
@@ -194,18 +195,20 @@ def _pay(prices: Prices, operation: CloseOutRepos, balance: _Balance) -> None:
     books, place, money, code = prices.books, prices.place, operation.money, operation.code
     debtor, left = balance.debtor, balance.net_sum
     creditor = operation.other if debtor == operation.by else operation.by
-    is_second = debtor == operation.by and any(buyer == creditor for buyer, _ in balance.in_kind)
+    owes_securities = any(buyer == operation.other for buyer, _ in balance.in_kind)
+    is_second = debtor == operation.by and owes_securities
     if debtor == operation.by and not is_second:  # It has not defaulted, so it keeps its collateral if it can pay.
         payment = Delivery(code)
         payment.transfer(money, debtor, creditor, left)
         left = left if payment.attempt(books, place) else 0
 
     def take(pledge: Pledge, units: int) -> None:
-        route = debtor, Spot(Bucket.PLEDGED, pledge.reference), creditor, FREE_SPOT
+        receiver = creditor if pledge.account == debtor else debtor
+        route = pledge.account, Spot(Bucket.PLEDGED, pledge.reference), receiver, FREE_SPOT
         is_outturn = pledge.asset in balance.outturns
         move(books, place, Movement(pledge.asset, *route, units, Cause.OWNER, code, is_outturn=is_outturn))
 
-    release, debts = Delivery(code), Counter(balance.in_kind)
+    release, debts, unused = Delivery(code), Counter(balance.in_kind), []
     for each in balance.pledges:
         taken = 0
         if each.account == debtor and left > 0 and not is_second:
@@ -215,12 +218,14 @@ def _pay(prices: Prices, operation: CloseOutRepos, balance: _Balance) -> None:
             left -= prices.worth(each.asset, taken)
             take(each, taken)
         release.pledge(each.asset, each.account, each.reference, taken - each.units)
-    for each in balance.pledges if left > 0 and debtor == operation.other else ():
-        if each.account == debtor and each.asset in balance.unpriced:
-            with suppress(Refused):  # Units that the creditor may not hold are released.
+        if each.account == operation.other and taken < each.units:
+            unused.append(replace(each, units=each.units - taken))
+    for each in unused if owes_securities or (left > 0 and debtor == operation.other) else ():
+        if owes_securities or each.asset in balance.unpriced:
+            with suppress(Refused):  # Units that the closing side may not hold are released.
                 take(each, each.units)
                 release.pledge(each.asset, each.account, each.reference, each.units)
-                debts[creditor, each.asset] += each.units
+                debts[operation.by, each.asset] += each.units
     release.make(books, place)
     if left:  # Below zero it is the change for the last unit taken.
         debts[debtor if left > 0 else creditor, money] += abs(left)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from fractions import Fraction
+from functools import cached_property
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import (
@@ -70,6 +71,8 @@ class Prices:
         self._known: dict[bytes, Fraction] = {}
         self.missing = ""
         """The first price that ``value`` has lacked."""
+        self.is_incomplete = False
+        """Whether ``value`` has lacked a last price too."""
 
     def of(self, asset: bytes) -> Fraction:
         if asset not in self._known:
@@ -83,20 +86,26 @@ class Prices:
         """Return the value of these units of an asset, rounded down."""
         return int(units * self.of(asset)) if units else 0
 
-    def value(self, asset: bytes, units: int) -> int:
-        """Return ``worth``, or from rules version 9 on 0 for an asset without a fresh price."""
+    def value(self, asset: bytes, units: int, *, is_owed: bool = False) -> int:
+        """Return ``worth``. From rules version 9 on, pledged units without a fresh price count as nothing.
+
+        Units that a buyer owes count at their last price, and so do all units if the publishers have stopped.
+        """
         try:
             return self.worth(asset, units)
         except Refused as refusal:
             if not self.place.has(Gate.CLOSE_OUT_VALUES):
                 raise
             self.missing = self.missing or refusal.rule
+        if not is_owed and not self._have_publishers_stopped:
             return 0
+        price = self._valuation.last_price(asset, self._haircuts.get(asset, NO_RATE))
+        self.is_incomplete |= price is None
+        return int(units * (price or 0))
 
-    @property
-    def are_all_missing(self) -> bool:
-        """Whether ``value`` has needed prices of securities and found none, as when the publishers have stopped."""
-        return bool(self.missing) and all(currency_of(asset) for asset in self._known)
+    @cached_property
+    def _have_publishers_stopped(self) -> bool:
+        return self._valuation.have_publishers_stopped(self._haircuts)
 
     def dated(self, asset: bytes) -> DatedPrice | None:
         """Return an asset's published price without a haircut; None if it has no fresh one."""
@@ -159,7 +168,9 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     for row in repos:
         if row.is_running:
             securities = row.collateral.items() if row.passes_title else ()
-            owed = row.amount_due(prices.place, prices.day) - sum(prices.value(*each) for each in securities)
+            owed = row.amount_due(prices.place, prices.day) - sum(
+                prices.value(*each, is_owed=True) for each in securities
+            )
             net += owed if row.seller == terms.by else -owed
     for debt in debts_under(prices.books, terms.id):
         if rate := prices.rate_of_debt(debt.money):
@@ -178,8 +189,8 @@ def shortfall(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
 
 
 def margin_needed(prices: Prices, row: AgreementRow, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
-    """Return the debtor and its shortfall or, if no security has a price, the sum of its open calls."""
+    """Return the debtor and its shortfall or, if that cannot be computed, the sum of its open calls."""
     debtor, missing = shortfall(prices, repos)
-    if not prices.are_all_missing:
+    if not prices.is_incomplete:
         return debtor, missing
     return (row.call.short[0], row.total) if row.called else (debtor, 0)

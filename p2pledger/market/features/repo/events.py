@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.rule import (
     require_no_overflow,
 )
 from p2pledger.market.conditions import holders, permissions
+from p2pledger.market.conditions.margin_calls import credit_pledge
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.features.repo.checks import (
@@ -36,7 +37,9 @@ from p2pledger.market.features.repo.rows import (
     RepoRow,
     RepoStatus,
     calendar_under,
+    put_agreement,
     put_repo,
+    repos_under,
     require_agreement,
     require_repo,
     unused_id,
@@ -46,6 +49,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
     Adjusted,
+    AgreeRepoTerms,
     ChangeRepoRate,
     DeliverRepoPart,
     EndRepo,
@@ -91,10 +95,26 @@ def _open_repo(
 def _change(
     books: Books, place: BlockContext, delivery: Delivery, cause: BusinessCause, before: RepoRow, *after: RepoRow
 ) -> None:
+    """Replace a repo. Cover that this adds is credited to the debtor's oldest margin calls."""
+    agreement = require_agreement(books, before.agreement)
+    debtor = agreement.call.short[0] if agreement.called and place.has(Gate.MARGIN_CALLS) else b""
+    lacking = _shortfall_of(books, place, agreement.terms, debtor)
     delivery.change(cause, before, *after)
     for row in after:
         put_repo(books, place, row)
     delivery.make(books, place)
+    if (added := lacking - _shortfall_of(books, place, agreement.terms, debtor)) > 0:
+        agreement = require_agreement(books, before.agreement)
+        put_agreement(
+            books, agreement.with_calls(credit_pledge(agreement.open_calls, debtor, added)), agreement.next_ms
+        )
+
+
+def _shortfall_of(books: Books, place: BlockContext, terms: AgreeRepoTerms, account: bytes) -> int:
+    if not account:
+        return 0
+    debtor, missing = shortfall(Prices(books, place, terms), repos_under(books, terms.id))
+    return missing if debtor == account else 0
 
 
 def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: bytes, units: int = 0) -> RepoRow:

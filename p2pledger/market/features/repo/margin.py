@@ -2,8 +2,7 @@
 
 A shortfall above the threshold is called in full (``conditions/margin_calls.py``). Until the deadline the debtor
 chooses how to meet the call. Then the ledger pledges the debtor's free money; if that is insufficient, the debtor
-defaults. A security without a fresh price counts as nothing, and the publishers get a task. If no security has one,
-the open calls stand, and no other is made.
+defaults. ``Prices.value`` deals with a security that has no fresh price, and the publishers get a task.
 """
 
 from __future__ import annotations

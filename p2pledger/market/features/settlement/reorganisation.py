@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from fractions import Fraction
+from hashlib import sha256
 from math import ceil
 from typing import Any, Final
 
@@ -217,6 +218,16 @@ def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequ
                 books.put(PartialConsent, key, replace(consent, least=min(ceil(consent.least * ratio), U64_MAX)))
 
 
+def _merge_bonus_claims(books: Books, place: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
+    """Sum the claims on this bonus issue between two accounts, so that their bonus is rounded only once."""
+    merged_key = MarketClaim.key(sha256(claim.debtor + claim.creditor).digest(), bytes(4), change.id)
+    if key[37:69] == change.id and key != merged_key:
+        merged = books.row(MarketClaim, merged_key) or replace(claim, units=0)
+        if merged.units + claim.units <= U64_MAX:
+            books.put(MarketClaim, merged_key, replace(merged, units=merged.units + claim.units))
+            books.put(MarketClaim, key, None)
+
+
 def _follow_claim(books: Books, place: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
     """Restate a market claim in new units: an ex-dividend buyer passes on the income of the converted units.
 
@@ -276,5 +287,6 @@ FOLLOWERS: Final[tuple[Follower[Any], ...]] = (
     Follower(PartialConsent, Stage.RESTATE, _scale_consent),
     Follower(LegRow, Stage.FOLLOW, _follow_leg),
     Follower(CommitmentRow, Stage.FOLLOW, _follow_position),
+    Follower(MarketClaim, Stage.RESTATE, _merge_bonus_claims, lambda _: MarketClaim.prefix(), Gate.BONUS_EX_DATE),
     Follower(MarketClaim, Stage.FOLLOW, _follow_claim, lambda _: MarketClaim.prefix(), Gate.CLAIMS_FOLLOW_OUTTURNS),
 )

@@ -48,7 +48,7 @@ REASONS = {
     "a reorganisation of its security waits until it has ended": {
         "netting": "Net Entry",
         "orders": "Seizing",
-        "corporate actions": "Reorganisation Election",
+        "corporate actions": "Reorganisation Election PendingBonus",
         "offerings": "Electing",
     },
     "a reorganisation of its security is refused": {"confidential": "Pool Income NoteRow"},

@@ -40,7 +40,7 @@ def is_novated(world: World, identifier: bytes) -> bool:
 
 @pytest.mark.quick_cases("1300-True-short", "1301-False-held")
 @pytest.mark.parametrize("path", ["short", "held", "default"])
-@pytest.mark.parametrize(("price", "fits"), [(1_300, True), (1_301, False), (700, True), (699, False)])
+@pytest.mark.parametrize(("price", "fits"), [(1_300, True), (1_301, False), (699, True)])
 def test_a_trade_is_novated_only_within_the_cap_of_the_failing_member(path: str, price: int, fits: bool) -> None:
     world = cleared()
     bought = trade(world, "alice", "bob", 10, price)

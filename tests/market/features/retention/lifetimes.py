@@ -66,7 +66,7 @@ DELETED_WHEN_FINISHED = {
     "netting": "Short Gives Brings DeferredCharges Guarantee GuaranteeSum",
     "contracts": "LateReceipt Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed"
-    " FollowedIn PostponedFor",
+    " FollowedIn PostponedFor PendingBonus",
     "repo": "DebtRow RepoUnder ShortRepo",
     "cap_table": "GrantOfClass GrantOfHolder RecordRow",
     "programs": "FileRow Slot Quota WakeUp Failing Waiting LastAdmitted",

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from functools import partial
 from math import floor
@@ -100,11 +100,18 @@ class Repos:
         haircuts = {each.asset: Fraction(each.haircut - NO_RATE, BILLION) for each in (*now.received, *terms.eligible)}
         published = partial(price_of, task.after, terms, terms.money, today)
 
-        def price(asset: bytes) -> Fraction:
-            return (published(asset) or 0) * (1 - haircuts.get(asset, 0))
+        last = partial(price_of, task.after, replace(terms, greatest_age=today), terms.money, today)
+        has_stopped = all(published(each) is None for each in haircuts if each[3:12].strip(b"\0"))
+        unknown = set()
+
+        def price(asset: bytes, is_owed: bool = False) -> Fraction:
+            found = published(asset)
+            if found is None and (is_owed or has_stopped) and (found := last(asset)) is None:
+                unknown.add(asset)
+            return (found or 0) * (1 - haircuts.get(asset, 0))
 
         repos = _running(task.after, terms.id)
-        debtor, missing = _net_debt(task.after, terms, repos, today, price)
+        debtor, missing = _net_debt(task.after, terms, repos, today, partial(price, is_owed=True))
         references = {terms.id, *(row.pledged_under for row in repos)}
         for key, pledge in task.after.rows(Encumbrance):
             if key[48:] in references and key[16:48] == debtor:
@@ -116,12 +123,9 @@ class Repos:
                     if (row.seller, row.pledged_under, row.passes_title) == spot
                 ]
                 missing -= sum(floor(units * price(key[:16])) for units in (*parts, pledge.amount - sum(parts)))
-        securities = {asset for row in repos for asset in row.collateral} | {
-            key[:16] for key, _ in task.after.rows(Encumbrance) if key[48:] in references and key[16:48] == debtor
-        }
-        if now.untold and not any(published(each) is not None for each in securities - {terms.money}):
+        if unknown:
             if now.called > was.called:
-                yield "margin was called although no security has a price"
+                yield "margin was called although the shortfall is unknown"
             return
         wanted = (missing, (debtor,)) if missing > terms.threshold else (0, ())
         self.counts["margin calls of repos"] += bool(now.called)
@@ -160,7 +164,7 @@ class Repos:
         passed = [each for each in task.movements if {each.source, each.target} == signs.keys()]
         got = sum(signs[each.source] * floor(each.amount * price(each.asset)) for each in passed)
         debts = [(row, change) for row, change in task.debts if row.cause is DebtCause.REPO]
-        got += sum(signs[row.debtor] * change for row, change in debts if row.asset == act.money)
+        got += sum(signs[row.debtor] * floor(change * price(row.asset)) for row, change in debts)
         # Securities without a price end up with their owner, or are owed back.
         lent = Counter()
         for row in (each for each in repos if each.passes_title):

@@ -9,6 +9,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionStatus
+from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.feature import CashFlow, Receivable, direction
 from p2pledger.market.features.settlement.charges import charges_of, principal_legs
@@ -228,7 +229,9 @@ def _cover_tasks(
             yield TaskLine("restricted", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
             continue
         lacks = shortfall_text(read, giver, asset, needed - available)
-        last = f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
+        market = market_of(read.books, row.calendar)
+        is_guaranteed = market is not None and row.by == market.central_counterparty  # Such a side does not expire.
+        last = "" if is_guaranteed else f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
         cure = _other_cure(read, identifier, giver)
         sentence = "; ".join(
             filter(None, (f"{lacks} for {about}", cure, priority_text(read, identifier, names_customers=True), last))
