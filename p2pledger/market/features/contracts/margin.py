@@ -32,6 +32,7 @@ from p2pledger.market.conditions.margin_calls import (
     revalue_calls,
     total_of,
 )
+from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.valuation import Valuation, is_haircut
 from p2pledger.market.contracts.moments import DAY, day_of
 from p2pledger.market.contracts.running import Contract
@@ -148,7 +149,10 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
     debtor = row.terms.other if exposure > 0 else row.terms.by
     give_back(books, place, terms, row.other(debtor), U64_MAX)
     cover, untold = _cover(valuation_of(books, place, contract, terms.money, today, margin.received), margin, debtor)
-    missing = max(0, abs(exposure) - terms.threshold) - cover
+    if cover is None:  # The open calls stand, and no other is made.
+        missing = total_of(call for call in margin.calls if call.debtor == debtor)
+    else:
+        missing = max(0, abs(exposure) - terms.threshold) - cover
     if -missing >= terms.minimum_transfer:
         give_back(books, place, terms, debtor, -missing)
     deadline_ms = deadline_on(calendar, day_of(end_of(today * DAY, contract.terms.gracePeriod)), now_ms)
@@ -166,10 +170,11 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
         wake_margin(books, margin, next_ms)
 
 
-def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> tuple[int, str]:
+def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> tuple[int | None, str]:
     """Return the value of a side's collateral after haircuts, and the first price that is missing.
 
-    A security without a fresh price counts as nothing or, if the publishers have stopped, at its last price.
+    A security without a fresh price counts as nothing or, if the publishers have stopped, at its last price. The value
+    is then None if a reorganisation has left it without one.
     """
     value, untold = 0, ""
     for asset, units, haircut in collateral_of(valuation.books, margin, side):
@@ -178,7 +183,11 @@ def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> tuple[int, s
         except InvalidInput as error:
             untold = untold or error.what
             if not margin.terms.mark and valuation.have_publishers_stopped(margin.haircuts):
-                value += int(units * (valuation.last_price(asset, haircut) or 0))
+                price = valuation.last_price(asset, haircut)
+                is_outturn = any(each.asset == asset for each in margin.received)
+                if price is None and (is_outturn or changes_since(valuation.books, asset)):
+                    return None, untold
+                value += int(units * (price or 0))
     return value, untold
 
 

@@ -95,7 +95,7 @@ def _open_repo(
 def _change(
     books: Books, place: BlockContext, delivery: Delivery, cause: BusinessCause, before: RepoRow, *after: RepoRow
 ) -> None:
-    """Replace a repo. Cover that this adds is credited to the debtor's oldest margin calls."""
+    """Replace a repo. Added cover meets the oldest margin calls, or all if the rest is within the threshold."""
     agreement = require_agreement(books, before.agreement)
     debtor = agreement.call.short[0] if agreement.called and place.has(Gate.MARGIN_CALLS) else b""
     lacking = _shortfall_of(books, place, agreement.terms, debtor)
@@ -103,11 +103,10 @@ def _change(
     for row in after:
         put_repo(books, place, row)
     delivery.make(books, place)
-    if (added := lacking - _shortfall_of(books, place, agreement.terms, debtor)) > 0:
+    if (left := _shortfall_of(books, place, agreement.terms, debtor)) < lacking:
         agreement = require_agreement(books, before.agreement)
-        put_agreement(
-            books, agreement.with_calls(credit_pledge(agreement.open_calls, debtor, added)), agreement.next_ms
-        )
+        calls = credit_pledge(agreement.open_calls, debtor, lacking - left) if left > agreement.terms.threshold else ()
+        put_agreement(books, agreement.with_calls(calls), agreement.next_ms)
 
 
 def _shortfall_of(books: Books, place: BlockContext, terms: AgreeRepoTerms, account: bytes) -> int:
