@@ -43,6 +43,7 @@ UNMIRRORED = {
     "p2pledger/engine/node/": PROTOCOL,
     "p2pledger/engine/server/": f"tests/cluster {STORED_DATA}",
     "p2pledger/engine/storage/": STORED_DATA,
+    "p2pledger/application.py": "tests/cluster/test_application*.py",
     "p2pledger/gossip.py": "tests/test_gossip*.py",
     "p2pledger/market/": (
         f"tests/market/days tests/market/interplay tests/market/twins tests/market/walk {FROZEN_RULES}"

@@ -145,9 +145,9 @@ def emit(schema: str, values: dict[str, Any]) -> None:
     print(json.dumps({"schema": schema, **values, **stale_field()}, ensure_ascii=False), flush=True)
 
 
-def emit_error(code: str, what: str, where: str = "", why: str = "", hint: str = "") -> None:
+def emit_error(code: str, what: str, where: str = "", why: str = "", hint: str = "", **more: object) -> None:
     """Print an error as JSON."""
-    emit("p2pledger.error/1", {"code": code, "what": what, "where": where, "why": why, "hint": hint})
+    emit("p2pledger.error/1", {"code": code, "what": what, "where": where, "why": why, "hint": hint, **more})
 
 
 def counted(count: int, one: str, many: str = "") -> str:
@@ -306,6 +306,15 @@ def root_cause(error: BaseException) -> BaseException:
     return causes[0]
 
 
+def _rejection_fields(error: P2PLedgerError) -> dict[str, object]:
+    """Return the field for an application's ``Reject``, if the error is one."""
+    if error.code != "application_rejected":
+        return {}
+    from p2pledger.client.api.application_results import Rejected
+
+    return {"rejection": {"reason": error.reason, "detail": error.detail}} if isinstance(error, Rejected) else {}
+
+
 def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
     cause = root_cause(error)
     if isinstance(cause, KeyboardInterrupt):
@@ -333,7 +342,7 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
         )
     if isinstance(cause, P2PLedgerError):
         if as_json:
-            emit_error(cause.code, cause.what, cause.where, cause.why, cause.hint)
+            emit_error(cause.code, cause.what, cause.where, cause.why, cause.hint, **_rejection_fields(cause))
         say(f"error: {cause.what}")
         for label, text in (("where", cause.where), ("why", cause.why), ("next", cause.hint)):
             if text:

@@ -14,7 +14,12 @@ from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.cluster.voting import open_voters
-from p2pledger.engine.directory.applications import APPLICATION_FOLDER, install_application, require_application
+from p2pledger.engine.directory.applications import (
+    APPLICATION_FOLDER,
+    allow_installed,
+    install_application,
+    require_application,
+)
 from p2pledger.engine.directory.config import GENESIS_FILE
 from p2pledger.primitives.applications.code import ApplicationCode, allow_code, require_votable
 from p2pledger.primitives.applications.values import decode_value
@@ -40,6 +45,13 @@ def install_on_nodes(directory: Path, code: ApplicationCode) -> list[str]:
     for name in names:
         install_application(node_directory(directory, name), code)
     return names
+
+
+def allow_on_nodes(directory: Path) -> None:
+    """Let this process run the versions on the nodes of a directory that the user trusts."""
+    genesis = load_genesis(directory)
+    for name in stored_nodes(directory):
+        allow_installed(node_directory(directory, name), genesis)
 
 
 def refuse_plain_cluster(directory: Path) -> None:

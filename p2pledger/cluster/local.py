@@ -563,6 +563,8 @@ class Cluster:
     def advance(self, by: str | timedelta) -> None:
         """Move the clocks of all nodes forward by a timedelta, or by a text such as ``60h``. ``restore`` undoes this.
 
+        It returns at once. To wait for the tasks and wake-ups that fall due, use ``fast_forward``.
+
         The scheduled tasks of the skipped period run at their due times, before any new transaction. The ledger treats
         the period as an outage instead if there is no quorum, if the engine is not simplex, or once its tasks have
         taken 750 blocks. Raises InvalidInput ``bad_time`` for a step back or no duration, or ``external_validator`` if

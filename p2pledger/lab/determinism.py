@@ -1,20 +1,23 @@
 """Finds an application whose results differ between processes, by executing each block a second time.
 
-The twin is a child process with another hash seed, time zone and working directory. It keeps a state of its own. For
+The twin is a child process with another hash seed, clock, time zone and working directory. It keeps a state of its own.
+Like a node that tries calls, it executes them once more than the first process, which exposes global variables. For
 each block it answers with its roots and receipt codes, and with its changed rows if a root differs.
 """
 
 from __future__ import annotations
 
+import datetime
 import os
 import pickle
 import subprocess
 import sys
+import time
 import weakref
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Any, Final, Self
 
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -41,6 +44,8 @@ _Rows = dict[tuple[int, bytes], bytes | None]
 _HINT: Final = "Use no clock, random numbers, files, global variables or order of sets"
 _MAX_SHOWN: Final = 200
 _END_WITHIN_S: Final = 2.0
+_CLOCK_SHIFT_S: Final = 400 * 86_400 + 3_661
+"""It changes every field of a date and time."""
 
 
 class Nondeterministic(P2PLedgerError):
@@ -197,12 +202,33 @@ class _TwinChain:
     def execute(self, header: Header, batches: list[bytes], roots: tuple[bytes, bytes]) -> tuple[_Rows, bytes] | None:
         genesis, parent = self._genesis, self._state
         columns = [core.scan_batch(each, genesis.network_id, limits_of(genesis.parameters)) for each in batches]
+        execute_block(parent, columns, header=header, spec=self._spec)
         outcome = execute_block(parent, columns, header=header, spec=self._spec)
         self._state = outcome.version
         return None if outcome.roots == roots else (_changed_rows(parent, outcome.version), outcome.codes)
 
 
+def _shift_clocks() -> None:
+    """Move the clocks that an application can read. Two processes are otherwise within the same second."""
+    for name in "time", "monotonic", "perf_counter":
+        for reader, shift in (name, _CLOCK_SHIFT_S), (f"{name}_ns", _CLOCK_SHIFT_S * 10**9):
+            setattr(time, reader, lambda read=getattr(time, reader), shift=shift: read() + shift)  # noqa: B008
+
+    class Shifted(datetime.datetime):
+        @classmethod
+        def now(cls, tz: datetime.tzinfo | None = None) -> Self:
+            return cls.fromtimestamp(time.time(), tz)
+
+        @classmethod
+        def utcnow(cls) -> Self:
+            return cls.now(datetime.UTC).replace(tzinfo=None)
+
+    Shifted.__name__ = Shifted.__qualname__ = "datetime.datetime"  # Its repr stays the same.
+    vars(datetime)["datetime"] = Shifted
+
+
 def _serve() -> None:
+    _shift_clocks()
     answers = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # The application may print.
     chain = _TwinChain()

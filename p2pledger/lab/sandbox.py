@@ -7,6 +7,7 @@ from datetime import timedelta
 from itertools import count
 from typing import Any, Final, Self
 
+from p2pledger import core
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.api.application_results import (
     ApplicationEvent,
@@ -36,6 +37,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.lab.determinism import InvariantBroken, Twin
 from p2pledger.market.conditions.applications import require_application
 from p2pledger.market.features.applications.invariants import broken_invariants
+from p2pledger.market.features.applications.running import FAULT_ITEM
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
@@ -76,6 +78,7 @@ class Sandbox(Chain):
     blocks that funded the accounts. Raises InvalidInput for a name, an amount or a parameter that is not valid.
 
     ``application`` and ``callers`` are as in ``Cluster``. A block that breaks an invariant raises InvariantBroken.
+    One in which a wake-up raises an exception other than Reject raises P2PLedgerError ``wake_up_failed``.
     With ``check_determinism`` a second process executes each block too, and a difference raises Nondeterministic.
     """
 
@@ -165,6 +168,7 @@ class Sandbox(Chain):
             self._twin.check(parent, self._block.header, block.batches, self._outcome)
         if self.genesis.application:
             self._check_invariants()
+            self._check_wake_ups(parent)
         return result
 
     def copy(self) -> Self:
@@ -194,7 +198,7 @@ class Sandbox(Chain):
     ) -> CallResult:
         """Execute a call of the application in a block of its own. It returns and raises as ``Ledger.call`` does.
 
-        The refusal of a call that has raised an exception carries the traceback as a note.
+        The refusal of a call that has raised an exception has the traceback in its ``why``.
         """
         result = self.execute(self.build([self.sign_call(method, by=by, pay=pay, **arguments)]))
         [receipt] = result.receipts()
@@ -205,8 +209,7 @@ class Sandbox(Chain):
             refusal = refusal_of(outcome)
             for fault in self._outcome.faults:
                 if fault.reference == outcome.id:
-                    refusal.why = fault.summary
-                    refusal.add_note(fault.traceback)
+                    refusal.why = f"{fault.summary}\n{fault.traceback}"
             raise refusal
         return CallResult(decode_result(self._view("application_result", self.height, outcome.id, 0).value), outcome)
 
@@ -276,6 +279,13 @@ class Sandbox(Chain):
     def _check_invariants(self) -> None:
         for sentence in broken_invariants(self.state, self._place):
             raise InvariantBroken(f"an invariant is broken after block {self.height}", why=sentence)
+
+    def _check_wake_ups(self, parent: core.Version) -> None:
+        """Raise the exception of a wake-up, which has no caller to get it. ``upgrade_application`` reports its own."""
+        for fault in self._outcome.faults:
+            if fault.item == FAULT_ITEM and not fault.reference and not require_application(Books(parent)).next_name:
+                what = f"a wake-up has raised {fault.summary}, in block {self.height}"
+                raise P2PLedgerError(what, why=fault.traceback, code="wake_up_failed")
 
     def _salt(self) -> bytes:
         return next(self._salts).to_bytes(16, "big")

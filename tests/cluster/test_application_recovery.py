@@ -1,5 +1,6 @@
 """An application on real nodes, with caches, replacements, backups, lagging nodes and foreign folders."""
 
+import json
 import time
 import zipfile
 from contextlib import suppress
@@ -162,3 +163,56 @@ def test_a_cluster_without_an_application_executes_no_file(tmp_path, p2pledger_p
     done = p2pledger_process("cluster", "up", "--directory", tmp_path / "c", "--application", f"{file}:App")
     assert "has no application" in done.talk
     assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.slow
+def test_a_replacement_is_installed_only_if_the_blocks_replay(tmp_path, p2pledger_process):
+    first = write(tmp_path / "first.py", COUNTER.format(replaces="", step=1))
+    digest, where = read_application(first).digest.hex(), ("--directory", tmp_path / "c")
+    wrong, right = (write(tmp_path / f"{step}.py", COUNTER.format(replaces=digest, step=step)) for step in (2, 1))
+    with sync.Cluster(1, application=first, directory=tmp_path / "c") as cluster:
+        for _ in range(3):
+            cluster.ledger("alice").call("add", by="alice")
+    done = p2pledger_process("application", "install", wrong, *where)
+    assert "do not replay" in done.talk
+    assert "may not be deterministic" in " ".join(done.talk.split())
+    assert not list(tmp_path.glob("c/nodes/*/application/*.replacement"))
+    assert p2pledger_process("application", "install", right, *where).code == 0
+    with sync.Cluster(directory=tmp_path / "c"):
+        assert read_application(right).digest.hex() in p2pledger_process("application", "show", *where).data
+    assert p2pledger_process("verify", "--installed", *where).code == 0
+
+
+@pytest.mark.slow
+def test_keys_are_strict_and_commands_pay_whole_units(tmp_path, p2pledger_process):
+    with sync.Cluster(1, application=Probe, brokers=2, directory=tmp_path) as cluster:
+        cluster.ledger("broker-1").call("put", by="broker-1", key="a", once="k")
+        with sync.connect(tmp_path, member="broker-1") as other, pytest.raises(p2pledger.InvalidInput) as raised:
+            other.call("put", by="broker-1", key="b", once="k")
+        assert raised.value.code == "name_reused"
+        words = "application", "call", "look", "--by", "broker-1", "--pay", "CNY@ICBC=6", "--json", "-d", tmp_path
+        rejection = json.loads(p2pledger_process(*words).data)["rejection"]
+        assert rejection == {"reason": "overpaid", "detail": "600 CNY@ICBC not accepted"}
+
+
+FAILING = """
+from p2pledger.application import Call
+
+class App(Application):
+    @transaction
+    def add(self, ctx: Context) -> None:
+        raise Reject("never")
+
+    @staticmethod
+    def workload(random, number):
+        return Call("add")
+"""
+
+
+@pytest.mark.slow
+def test_a_benchmark_in_which_no_call_succeeds_is_not_correct(tmp_path, p2pledger_process):
+    options = ["--validators", "1", "--rates", "20", "--seconds", "1", "--warmup", "0", "--runs", "1"]
+    application = write(tmp_path / "a.py", FAILING)
+    done = p2pledger_process("bench", "finality", "--application", application, *options, "--out", tmp_path / "out")
+    assert done.code == 1
+    assert "no call has succeeded" in done.data + done.talk

@@ -36,6 +36,7 @@ def test_a_deep_copy_of_a_stored_value_can_be_edited():
     ("method", "message"),
     [
         ("def add(self, ctx, by: int): pass", "by is an option of every call"),
+        ("def add(self, ctx, _node: int): pass", "reserved for options"),
         ("def add(self, ctx, step: float): pass", "supported type"),
         ("def add(self, step: int): pass", "self and ctx"),
         ("async def add(self, ctx): pass", "without async"),

@@ -228,7 +228,7 @@ def run(
 
     from p2pledger.client.access.directory import CONFIG_COPY_FILE
     from p2pledger.client.access.institution import Institution
-    from p2pledger.engine.directory.applications import install_applications
+    from p2pledger.engine.directory.applications import allow_applications, install_applications
     from p2pledger.engine.directory.config import load_config
     from p2pledger.engine.server.foreground import run_in_foreground
     from p2pledger.engine.storage.tables import CHAIN_FILE
@@ -237,6 +237,14 @@ def run(
 
     institution = Institution.load(directory)
     genesis, folder, card = institution.node_genesis(), institution.node_folder, institution.card
+    if application and genesis.application:
+        from p2pledger.engine.directory.applications import read_applications
+        from p2pledger.oversight.verification.replacements import require_same_history
+
+        allow_applications(genesis, application)
+        for code in read_applications(application):
+            if code.replaces:
+                require_same_history(directory, code)
     install_applications(folder, genesis, application)
     if verify and (folder / CHAIN_FILE).exists():
         audit = audit_store(genesis, folder, node_key=bytes.fromhex(card.node_key), name=card.name)

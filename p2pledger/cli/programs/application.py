@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, Only, parse_units
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, Only
 from p2pledger.cli.output import command, emit, list_command, listing, print_list, say
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import CurrentQuery, plain_of, time_text, who_text
@@ -52,6 +52,8 @@ def show(query: CurrentQuery) -> None:
         ),
         end="\n\n",
     )
+    if info.replacement:
+        print(f"this node runs the replacement {info.replacement.hex()}, without a vote\n")
     methods = sorted(info.methods, key=lambda line: line.kind != "transaction")
     print(listing(methods, ("kind", lambda line: line.kind), ("method", signature_of), ("", lambda line: line.summary)))
 
@@ -62,7 +64,7 @@ def call(
     by: _By,
     arguments: _Arguments = None,
     pay: Annotated[
-        list[str] | None, typer.Option("--pay", metavar="ASSET=UNITS", help="Pay smallest units with it; repeatable.")
+        list[str] | None, typer.Option("--pay", metavar="ASSET=AMOUNT", help="Pay an amount such as 6.50; repeatable.")
     ] = None,
     *,
     sending: _Calling,
@@ -74,10 +76,13 @@ def call(
     """
     from p2pledger.primitives.applications.notation import value_to_json
 
-    units = parse_units(pay or (), "--pay")
+    amounts = dict(word.rpartition("=")[::2] for word in pay or ())
+    if len(amounts) < len(pay or ()) or "" in amounts:
+        raise InvalidInput("write --pay once for each asset, as ASSET=AMOUNT, such as EUR@BANK=6.50", code="usage")
 
     async def work(ledger: Ledger) -> None:
         given = await _parse_arguments(ledger, "transaction", method, arguments)
+        units = {asset: (await ledger._amount_to_units(asset, amount))[1] for asset, amount in amounts.items()}
         result = await ledger.call(method, by=by, pay=units, once=sending.once, timeout_s=sending.timeout, **given)
         outcome = result.outcome
         if sending.as_json:
@@ -152,7 +157,7 @@ def events(
 def install(application: _Code, directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
     """Copy a version to the directory's nodes, which may be running. It takes effect only after a vote.
 
-    A class with 'replaces' needs no vote: it takes effect at each node's next start.
+    A class with 'replaces' needs no vote. If the nodes' blocks replay with it, it takes effect at their next start.
 
     \b
     Example: p2pledger application install tickets_v2.py:Tickets
@@ -163,6 +168,10 @@ def install(application: _Code, directory: DirectoryOption = DEFAULT_DIRECTORY, 
 
     require_application(load_genesis(directory))
     code = read_application(application)
+    if code.replaces:
+        from p2pledger.oversight.verification.replacements import require_same_history
+
+        require_same_history(directory, code)
     nodes = install_on_nodes(directory, code)
     if as_json:
         emit("p2pledger.application.install/1", {"class": code.name, "hash": code.digest.hex(), "nodes": nodes})

@@ -40,16 +40,23 @@ def verify(
     ] = None,
     accept_block: AcceptBlockOption = None,
     application: ApplicationsOption = None,
+    installed: Annotated[
+        bool, typer.Option("--installed", help="Run the application's copies in the directory. Only if you trust it.")
+    ] = False,
 ) -> None:
     """Verify stored data offline: checksums, linkage, certificates and signatures. All blocks are re-executed.
 
     Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied first.
     With --certificate a file is checked instead, which needs only the genesis hash.
-    A network with an application needs --application for each version: code in the directory is never run.
+    A network with an application needs --application for each version, or --installed to run the directory's copies.
     """
     from p2pledger.oversight.verification.stores import DAMAGE_HINT, Audit, audit_directory
     from p2pledger.primitives.errors import InvalidInput
 
+    if installed:
+        from p2pledger.cluster.applications import allow_on_nodes
+
+        allow_on_nodes(directory)
     if application:
         from p2pledger.client.access.consortium import load_genesis
         from p2pledger.engine.directory.applications import allow_applications

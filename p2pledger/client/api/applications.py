@@ -80,7 +80,8 @@ class ApplicationCalls(LedgerBase):
         """Call a ``@transaction`` of the application, and return its result when it is final.
 
         ``by`` names the signer. Where anyone may call, it can be a key. ``pay`` gives smallest units by asset, such
-        as ``{"EUR@BANK": 25}``. With the idempotency key ``once``, a repeat returns the first result.
+        as ``{"EUR@BANK": 25}``. With the idempotency key ``once``, a repeat returns the first result,
+        and other arguments raise InvalidInput ``name_reused``. The value, like the outcome, is the word of one node.
 
         Raises ``Rejected`` if the method rejects the call, ``Refused`` for any other refusal, InvalidInput ``bad_call``
         for wrong arguments, and NotFinalInTime if the call may still succeed.

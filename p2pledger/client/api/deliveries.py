@@ -60,6 +60,7 @@ from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
@@ -201,6 +202,10 @@ class ReliableSubmitter(Submissions):
     def use_strict_once(self) -> None:
         """Make the ledger refuse later calls whose idempotency key another connection has used for other arguments."""
         self._is_once_strict = True
+
+    def _is_strict(self, intent: TransactionIntent) -> bool:
+        """Return whether a key refuses other arguments. That of an application's call always does."""
+        return self._is_once_strict or any(each.code == CallApplication.code for each in intent.operations)
 
     async def _check_key_enforcement(self) -> bool:
         """Return whether the ledger enforces idempotency keys, which an upgrade may change. If not, warn or raise."""
@@ -397,7 +402,8 @@ class ReliableSubmitter(Submissions):
         for at, kept in signed.items():
             intents[at].outcome = found[kept.id]
             if kept.is_enforced and intents[at].item is None and found[kept.id].code == Reason.KEY_REUSED:
-                raise idempotency_conflict_error(kept.name) if self._is_once_strict else _full_key_error(kept.name)
+                is_strict = self._is_strict(intents[at])
+                raise idempotency_conflict_error(kept.name) if is_strict else _full_key_error(kept.name)
 
     async def _sign(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, unless it already has a transaction that may settle."""
@@ -452,7 +458,7 @@ class ReliableSubmitter(Submissions):
                 body = attach_key(
                     body,
                     *call,
-                    is_strict=self._is_once_strict or (intent.payer, once) in full_keys,
+                    is_strict=self._is_strict(intent) or (intent.payer, once) in full_keys,
                     signers=len(keypairs),
                     max_bytes=limit,
                     times_ms=self._keep_first_time(intent, *times_ms),
@@ -521,7 +527,7 @@ class ReliableSubmitter(Submissions):
                 continue
             if not is_same_call and kept.outcome and kept.outcome.open_until > self.seen_height:  # It may yet execute.
                 raise idempotency_conflict_error(intent.once)
-            if not is_same_call and self._is_once_strict and intent.item is None:  # The ledger's refusal raises it.
+            if not is_same_call and self._is_strict(intent) and intent.item is None:  # The ledger's refusal raises it.
                 continue
             if await read_with_retry([self], partial(self._is_key_in_use, kept)):
                 if is_same_call:

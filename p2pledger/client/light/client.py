@@ -48,7 +48,7 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, decode, encode
-from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault, require_type
 from p2pledger.primitives.market.lookalikes import name_keys
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
@@ -78,6 +78,7 @@ class LightClient:
     """
 
     def __init__(self, genesis: Genesis, path: str | Path | None = None, *, trusted_block: str = "") -> None:
+        require_type("genesis", genesis, Genesis, "For a genesis.bin, use Genesis.decode(path.read_bytes())")
         self.validators = ValidatorChain(genesis)
         self._pin = None if trusted_block == "" else parse_trusted_block(trusted_block)
         self._verified_pin = b""

@@ -139,17 +139,27 @@ def require_application(genesis: Genesis) -> GenesisApplication:
     return genesis.application
 
 
+def _marker_of(directory: Path, code: ApplicationCode) -> Path:
+    return directory / APPLICATION_FOLDER / f"{code.replaces.hex()}.replacement"
+
+
+def is_new_replacement(directory: Path, code: ApplicationCode) -> bool:
+    """Return whether this is a replacement that a node lacks. Raises InvalidInput if the node has another one."""
+    if code.replaces and (marker := _marker_of(directory, code)).exists():
+        _require_same_replacement(_read_source(marker).decode(errors="replace"), code)
+        return False
+    return bool(code.replaces)
+
+
 def install_application(directory: Path, code: ApplicationCode) -> None:
     """Copy a version into a node's directory. A running node finds it when an upgrade takes effect."""
     folder = directory / APPLICATION_FOLDER
-    marker = folder / f"{code.replaces.hex()}.replacement"
-    if code.replaces and marker.exists():
-        _require_same_replacement(_read_source(marker).decode(errors="replace"), code)
+    is_new = is_new_replacement(directory, code)
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
         write_durably(folder / f"{code.digest.hex()}.py", code.source)
-        if code.replaces:
-            write_durably(marker, _label_of(code).encode())
+        if is_new:
+            write_durably(_marker_of(directory, code), _label_of(code).encode())
     except OSError as error:
         why = error.strerror or str(error)
         raise BadConfiguration("the application cannot be installed", where=str(folder), why=why) from None

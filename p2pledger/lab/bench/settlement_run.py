@@ -37,6 +37,7 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
+from p2pledger.lab.bench.application_workload import PREFIX as APPLICATION_PREFIX
 from p2pledger.lab.bench.application_workload import application_options
 from p2pledger.lab.bench.capacity_vote import put_in_force, terms_to_vote
 from p2pledger.lab.bench.credit import CreditDesk
@@ -750,6 +751,11 @@ async def _judge(
 ) -> tuple[tuple[str, ...], int]:
     """Run the final correctness checks, and return their faults and the chain's height."""
     faults = tally.faults()
+    if plan.workload.startswith(APPLICATION_PREFIX):
+        if not tally.committed:
+            faults.append("no call has succeeded")
+        if failed := tally.rejected.get("application_failed"):
+            faults.append(f"{failed:,} calls have raised an exception")
     within_s = max(_AGREE_WITHIN_S, _FINALITIES * _final_s(plan))
     standings = await wait_agreement(cluster, within_s, load.last_height)
     if gone := [name for name in cluster.nodes if name not in standings]:

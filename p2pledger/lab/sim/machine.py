@@ -498,8 +498,10 @@ class Machine:
             case Log(level, event, fields):
                 text = " ".join((level, event, *(f"{name}={value}" for name, value in fields)))
                 world.trace.record(world.now_us, self.name, "log", 0, text.encode())
-                if self.is_honest and event in ("fault_contained", "due_work_refused", "application_failed"):
+                if self.is_honest and event in ("fault_contained", "due_work_refused"):
                     world.evidence.breaches.append(("halt", self.name, text))  # A contained fault is still a bug.
+                elif self.is_honest and event == "application_failed":
+                    world.evidence.breaches.append(("exception", self.name, text))
             case Halt(code, sentence):
                 world.trace.record(world.now_us, self.name, "halt", 0, code.encode())
                 if self.is_honest:

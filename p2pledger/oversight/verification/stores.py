@@ -23,6 +23,7 @@ from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store, verify_directory
 from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
+from p2pledger.primitives.applications.code import reload_code
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 
@@ -31,6 +32,9 @@ __all__ = ["Audit", "audit_store"]
 DAMAGE_HINT: Final = (
     "Delete nothing. After a start, a node looks for damaged blocks and snapshots and repairs them from its peers; "
     "'p2pledger docs storage' covers other damage"
+)
+_OTHER_RESULT: Final = (
+    "The store may be sound: the application may not be deterministic, or a replacement may give other results"
 )
 _HOLDER: Final = "p2pledger verify"
 
@@ -145,6 +149,8 @@ def audit_store(
 
 
 def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], None]) -> Audit:
+    if genesis.application:
+        reload_code(genesis.network_id)
     last = genesis_step(genesis)
     transactions = 0
     finalised = 0
@@ -165,5 +171,7 @@ def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], N
         if genesis.engine == "simplex" and finalised != height and closing_of(genesis, store, last) is None:
             return ended(f"no certificate proves the final blocks from height {finalised + 1} to {height}")
     except PeerFault as fault:
+        if genesis.application and "not what its header says" in str(fault):
+            return ended(f"{fault}. {_OTHER_RESULT}")
         return ended(str(fault))
     return ended()

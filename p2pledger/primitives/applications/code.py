@@ -117,6 +117,15 @@ def allow_code(network_id: bytes, code: ApplicationCode) -> None:
         versions.replacements[code.replaces] = code
 
 
+def reload_code(network_id: bytes) -> None:
+    """Execute a network's files again, so that a replay does not see the global variables of an earlier one."""
+    loaded = _networks[network_id].loaded
+    for digest, _ in loaded:
+        _modules.pop(digest, None)
+    for key, code in list(loaded.items()):
+        loaded[key] = load_code(code.source, code.name, code.path)
+
+
 def require_votable(code: ApplicationCode) -> None:
     """Raise InvalidInput ``bad_application`` for a replacement, which would also run for the blocks before its vote."""
     if code.replaces:
@@ -151,6 +160,6 @@ def find_code(network_id: bytes, digest: bytes, name: str) -> ApplicationCode:
     raise NodeStopped(
         f"the network runs the application {name} with the hash {digest.hex()}, which is not here",
         why=problem or (others and f"only other code is: {others}"),
-        hint="Give exactly that file, as --application FILE:CLASS",
+        hint="Give exactly that file, as --application FILE:CLASS. For your own directory, verify has --installed",
         code="application_missing",
     )

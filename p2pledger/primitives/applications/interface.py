@@ -17,7 +17,7 @@ from p2pledger.primitives.responses.applications import MethodLine, MethodParame
 MAX_NAME_BYTES: Final = 64
 """The limit on the name of a class, a method or an event."""
 RESERVED_PARAMETERS: Final = ("by", "pay", "once", "timeout_s")
-"""The options of a call, which share its keyword arguments."""
+"""The options of a call, which share its keyword arguments. Later options begin with an underscore."""
 HOOKS: Final = ("setup", "migrate")
 _KIND_ATTRIBUTE: Final = "__p2pledger_kind__"
 _FunctionT = TypeVar("_FunctionT", bound=Callable[..., Any])
@@ -139,6 +139,8 @@ def _describe(kind: type, name: str, marked: str, function: Any) -> MethodLine:
             raise _bad_method(kind, name, f"{each.name} must be a named parameter")
         if each.name in RESERVED_PARAMETERS:
             raise _bad_method(kind, name, f"{each.name} is an option of every call", "Rename the parameter")
+        if each.name.startswith("_"):
+            raise _bad_method(kind, name, "a leading underscore is reserved for options", f"Rename {each.name}")
         if not (text := type_text(hints.get(each.name))):
             hint = "Use int, bool, str, bytes, Account, list[T], dict[str, T] or T | None"
             raise _bad_method(kind, name, f"{each.name} needs the annotation of a supported type", hint)

@@ -39,6 +39,7 @@ class ApplicationInfo:
     """The network's application. The last of ``versions`` is in force, and ``methods`` are its methods.
 
     ``callers`` is members or anyone. ``account`` holds the payments. ``last_event`` is the newest event's number.
+    ``replacement`` is the hash of the code that this node runs in place of the version in force, or empty.
     """
 
     callers: str
@@ -46,6 +47,20 @@ class ApplicationInfo:
     versions: tuple[VersionLine, ...]
     methods: tuple[MethodLine, ...]
     last_event: int
+    replacement: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Rejection:
+    """The ``reason`` and ``detail`` of an application's ``Reject``."""
+
+    reason: str
+    detail: str
+
+
+def rejection_of(code: str, rule: str) -> Rejection | None:
+    """Return the rejection behind a refusal's code and rule, or None for any other refusal."""
+    return Rejection(*rule.partition(": ")[::2]) if code == "application_rejected" else None
 
 
 @dataclass(frozen=True, slots=True)

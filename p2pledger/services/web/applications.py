@@ -11,7 +11,6 @@ from p2pledger.client.api.application_results import (
     encode_arguments,
     events_of,
     find_method,
-    payments_of,
     signature_of,
 )
 from p2pledger.market.features.applications.context import last_event
@@ -30,7 +29,7 @@ from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import JSON, Resource, do, read
 from p2pledger.services.web.services import Errand
 
-_CALL_HINT: Final = 'Write {"method": "buy", "by": "alice", "arguments": {"seat": "A1"}, "pay": {"EUR@BANK": 25}}'
+_CALL_HINT: Final = 'Write {"method": "buy", "by": "alice", "arguments": {"seat": "A1"}, "pay": {"EUR@BANK": "25"}}'
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,19 +106,22 @@ def application_events(
 
 
 async def application_call(errand: Errand) -> drafts.DraftAnswer:
-    """Add the draft of a call, from JSON with method, by, arguments and pay. It needs the caller's token.
+    """Add the draft of a call, from JSON with method, by, arguments, pay and once. It needs the caller's token.
 
-    Then sign and submit it like any draft.
+    The amounts of pay are in whole units. Then sign and submit it like any draft.
     """
     call = _parse_object(errand.body, _CALL_HINT)
     method, by = call.pop("method", None), call.pop("by", None)
-    given, payments = call.pop("arguments", {}), payments_of(call.pop("pay", None))
-    if call or type(method) is not str or type(by) is not str:
+    given, pay, once = call.pop("arguments", {}), call.pop("pay", {}), call.pop("once", "")
+    if call or type(method) is not str or type(by) is not str or type(pay) is not dict or type(once) is not str:
         raise InvalidInput("the body is not a call", hint=_CALL_HINT, code="malformed")
+    if len(once) > 1_024 or not once.isprintable():
+        raise InvalidInput("once must be a text of at most 1,024 printable characters", code="malformed")
+    payments = [{"asset": asset, "amount": amount} for asset, amount in pay.items()]
     data = await errand.look(lambda look: _encode(look, "transaction", method, given))
     fields = {"by": by, "method": method, "arguments": data.hex(), "payments": payments}
     errand.body = json.dumps({"operations": [{"operation": "call_application", "fields": fields}]}).encode()
-    return await drafts.propose(errand)
+    return await drafts.add_draft(errand, once)
 
 
 def _parse_object(data: bytes, hint: str) -> dict[str, Any]:

@@ -22,6 +22,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.notation.operations import Names, format_operation_fields
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
+from p2pledger.primitives.responses.applications import Rejection, rejection_of
 from p2pledger.primitives.responses.idempotency import KeyUses
 from p2pledger.primitives.schema.field_types import Account, Digest
 from p2pledger.primitives.schema.forms import operation_name, within
@@ -125,6 +126,7 @@ class TransactionAnswer:
     transaction: TransactionLine | None
     steps: tuple[Step, ...]
     signed_for: tuple[bytes, ...] = ()
+    rejection: Rejection | None = None
 
 
 def block_line(look: ReadContext, height: int) -> BlockLine:
@@ -264,7 +266,8 @@ def transaction(look: ReadContext, id: Digest) -> TransactionAnswer:
     steps = steps_of(look, look.block(outcome.height).header, batch)
     signed_for = () if told is None else _signed_for(look.at(outcome.height - 1), data)
     words = Reason(outcome.code).title, reason_message(outcome.code), outcome.rule
-    return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps, signed_for)
+    rejection = rejection_of(Reason(outcome.code).title, outcome.rule)
+    return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps, signed_for, rejection)
 
 
 def _signed_for(look: ReadContext, data: bytes) -> tuple[bytes, ...]:

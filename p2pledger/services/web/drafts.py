@@ -17,8 +17,10 @@ from typing import Annotated, Any, Final
 
 from p2pledger.client.api.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.drafts import Draft, posted_drafts_signed_by, require_posted_contents
+from p2pledger.client.api.idempotency import attach_key
 from p2pledger.client.api.ledger import no_signers_error
 from p2pledger.client.api.order_disclosure import restrictive_orders
+from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.references import INSTRUCTION_KIND
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
@@ -148,12 +150,23 @@ async def draft_file(errand: Errand, id: Digest) -> File:
 async def propose(errand: Errand) -> DraftAnswer:
     """Add a draft, as a draft file or as JSON operations. It needs the token or signature of a signer. A copy of a
     stored draft adds its signatures."""
+    return await add_draft(errand)
+
+
+async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
+    """Implement ``propose``. A draft of JSON operations gets ``once`` as a strict idempotency key."""
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
         if errand.guest:  # The node would resolve its names with the operator's rights.
             raise InvalidInput("only members may add a draft as JSON", hint="Upload a draft file", code="not_entitled")
         made, height = await errand.desk.transaction_of(await _operations(errand))
         errand.require_height(height)  # The node may know accounts and assets that the index does not have yet.
+        if once:
+            times_ms = await (await errand.desk.client()).signing_clock.signing_times()
+            digest, max_bytes = digest_of(made.operations), errand.desk.genesis.parameters.max_transaction_bytes
+            made = attach_key(
+                made, once, b"", digest, is_strict=True, signers=1, max_bytes=max_bytes, times_ms=times_ms
+            )
 
     def keep(look: ReadContext) -> DraftAnswer:
         given = Draft.decode(errand.body) if made is None else Draft(made, {})

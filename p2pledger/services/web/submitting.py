@@ -25,6 +25,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
+from p2pledger.primitives.responses.applications import Rejection, rejection_of
 from p2pledger.primitives.responses.views import Shortages, ShortLine
 from p2pledger.primitives.schema.forms import within
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
@@ -50,6 +51,7 @@ class OutcomeAnswer:
     pending. Query a pending one later by its identifier, or submit the same bytes again, which is safe.
 
     ``seconds`` runs from its receipt to its outcome. ``short`` lists the shortfalls that caused a refusal.
+    ``rejection`` is the application's own answer to a call that it has rejected.
     """
 
     id: bytes
@@ -62,6 +64,7 @@ class OutcomeAnswer:
     time_ms: int
     seconds: float
     short: tuple[ShortLine, ...]
+    rejection: Rejection | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,7 +207,8 @@ def _line(outcome: Outcome, state: str, seconds: float) -> OutcomeAnswer:
     title = f"reason_{outcome.code}" if reason is None else reason.title
     at = None if outcome.operation == WHOLE_TRANSACTION or not outcome.code else outcome.operation
     words = title, reason_message(outcome.code), outcome.rule
-    return OutcomeAnswer(outcome.id, state, *words, at, outcome.height, outcome.time_ms, seconds, ())
+    rejection = rejection_of(title, outcome.rule)
+    return OutcomeAnswer(outcome.id, state, *words, at, outcome.height, outcome.time_ms, seconds, (), rejection)
 
 
 def _with_shortfalls(look: ReadContext, line: OutcomeAnswer, data: bytes) -> OutcomeAnswer:

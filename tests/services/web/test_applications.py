@@ -43,9 +43,16 @@ def test_a_call_its_result_and_its_event_are_decoded(cluster, web):
     assert web.get("application")["versions"][0]["name"] == "Probe"
 
 
+def test_a_call_with_an_idempotency_key_takes_effect_once(cluster, web):
+    codes = [call(cluster, web, method="put", arguments={"key": key}, once="k")["code"] for key in ("x", "x", "y")]
+    assert codes == ["ok", "already_done", "key_reused"]
+    assert cluster.ledger("alice").call("put", by="alice", key="x", once="k").outcome.is_repeat
+
+
 def test_refusals_carry_their_reasons(cluster, web):
     refused = call(cluster, web, method="put", arguments={"key": "b", "after": "z"})
     assert (refused["code"], refused["rule"]) == ("application_rejected", "too_early: z is missing")
+    assert refused["rejection"] == {"reason": "too_early", "detail": "z is missing"}
     assert call(cluster, web, 400, method="put", arguments={"key": 1})["code"] == "bad_call"
     assert call(cluster, web, 400, method="put", payment={})["code"] == "malformed"
     assert web.get("application/queries/write", 400)["code"] == "application_failed"

@@ -91,8 +91,12 @@ class Store:
 
     __slots__ = ("_books", "_may_write", "_meter")
 
-    def __init__(self, books: Books, meter: Meter, *, may_write: bool) -> None:
-        self._books, self._meter, self._may_write = books, meter, may_write
+    _books: Books
+    _meter: Meter
+    _may_write: bool
+
+    def __init__(self) -> None:
+        raise TypeError("only the ledger creates a Store; test an application in a Sandbox")
 
     def get(self, key: Key, default: Any = None) -> Any:
         """Return the value under a key, or ``default`` if there is none."""
@@ -190,23 +194,20 @@ class Context:
         "store",
     )  # fmt: skip
 
-    def __init__(
-        self,
-        books: Books,
-        place: BlockContext,
-        methods: Mapping[str, Method],
-        method: Method,
-        meter: Meter,
-        sender: bytes = b"",
-        payments: Mapping[bytes, int] | None = None,
-    ) -> None:
-        self._books, self._place, self._meter = books, place, meter
-        self._methods, self._method, self._sender = methods, method, sender
-        self._payments = payments or {}
-        self._unaccepted = dict(self._payments)
-        self._may_write = method.line.kind not in ("query", "invariant")
-        self.store = Store(books, meter, may_write=self._may_write)
-        """The application's state."""
+    store: Store
+    """The application's state."""
+    _books: Books
+    _place: BlockContext
+    _meter: Meter
+    _methods: Mapping[str, Method]
+    _method: Method
+    _sender: bytes
+    _payments: Mapping[bytes, int]
+    _unaccepted: dict[bytes, int]
+    _may_write: bool
+
+    def __init__(self) -> None:
+        raise TypeError("only the ledger creates a Context; test an application in a Sandbox")
 
     @property
     def sender(self) -> Account:
@@ -325,6 +326,27 @@ class Context:
         if not self._may_write:
             raise TypeError(f"a query or an invariant cannot use {action}")
         require_ledger_levels()
+
+
+def create_context(
+    books: Books,
+    place: BlockContext,
+    methods: Mapping[str, Method],
+    method: Method,
+    meter: Meter,
+    sender: bytes = b"",
+    payments: Mapping[bytes, int] | None = None,
+) -> Context:
+    """Return the context of one run. The public classes have no constructors, since these types are internal."""
+    context, store = object.__new__(Context), object.__new__(Store)
+    context._books = store._books = books
+    context._meter = store._meter = meter
+    context._may_write = store._may_write = method.line.kind not in ("query", "invariant")
+    context._place, context._methods, context._method, context._sender = place, methods, method, sender
+    context._payments = payments or {}
+    context._unaccepted = dict(context._payments)
+    context.store = store
+    return context
 
 
 def unaccepted_payments(context: Context) -> list[tuple[bytes, int]]:

@@ -7,7 +7,7 @@ from traceback import format_exception
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.market.features.applications.context import Context, Meter, last_event
+from p2pledger.market.features.applications.context import Meter, create_context, last_event
 from p2pledger.market.features.applications.rows import ApplicationEvent, ScheduledCall
 from p2pledger.market.features.applications.running import code_in_force
 from p2pledger.market.holdings.due import Due, Parked, Postponed
@@ -35,7 +35,7 @@ def broken_invariants(state: Readable, place: BlockContext) -> Iterator[str]:
     code = code_in_force(books, place)
     for name, method in code.methods.items():
         if method.line.kind == "invariant":
-            context = Context(books, place, code.methods, method, Meter(U64_MAX))
+            context = create_context(books, place, code.methods, method, Meter(U64_MAX))
             try:
                 if run_method(method, code.instance, context, {}) is False:
                     yield f"{name} has returned False"

@@ -53,7 +53,8 @@ def application(read: Reading, fields: Fields) -> ApplicationInfo:
     ]
     methods = [each.line for each in code.methods.values() if each.line.kind in ("transaction", "query")]
     newest = last_event(read.books) if read.scope.reads_all else 0
-    return ApplicationInfo(entry.callers, APPLICATION_ACCOUNT, tuple(versions), tuple(methods), newest)
+    replacement = b"" if code.digest == versions[-1].digest else code.digest
+    return ApplicationInfo(entry.callers, APPLICATION_ACCOUNT, tuple(versions), tuple(methods), newest, replacement)
 
 
 def application_query(read: Reading, fields: Fields) -> QueryValue:

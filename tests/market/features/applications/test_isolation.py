@@ -1,14 +1,17 @@
 """A call's result depends on nothing but the state: not on the stack, on caches, or on an earlier rollback."""
 
 import tracemalloc
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 
 import pytest
 
 import p2pledger
-from p2pledger.application import Account
-from p2pledger.engine.directory.applications import install_applications
+from p2pledger.application import Account, Nondeterministic
+from p2pledger.engine.directory.applications import install_applications, read_application
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.applications.context import Meter
+from p2pledger.market.features.applications.running import run
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.validation import Sandbox
 from tests.cli.conftest import p2pledger_process as p2pledger_process
@@ -200,8 +203,73 @@ def test_a_suppressed_memory_error_is_never_a_result(tmp_path):
         Sandbox(["alice"], application=write(tmp_path / "a.py", NESTED)).call("hide", by="alice")
 
 
+SWALLOWING = """
+class App(Application):
+    @transaction
+    def use(self, ctx: Context) -> None:
+        with contextlib.suppress(BaseException):
+            {use}
+"""
+
+
+@pytest.mark.parametrize("error", [OSError, MemoryError, RecursionError])
+@pytest.mark.parametrize(
+    "use",
+    ["ctx.store.get('a')", "list(ctx.store.scan())", "ctx.balance('EUR@BANK')", "ctx.emit('a')",
+     "ctx.pay(ctx.sender, 'EUR@BANK', 1)"],
+)  # fmt: skip
+def test_a_method_cannot_hide_an_error_of_the_machine(tmp_path, use, error):
+    class FailingState:
+        def get(self, *arguments):
+            raise error
+
+        scan = get
+
+    application = write(tmp_path / "a.py", SWALLOWING.format(use=use))
+    code, place = read_application(application), Sandbox(["alice"], application=application)._place
+    with pytest.raises(error):
+        run(Books(FailingState()), place, code, code.methods["use"], {}, Meter(100), sender=bytes(32))
+
+
 def test_a_node_needs_the_python_version_of_the_genesis(sandbox, tmp_path):
     genesis = replace(sandbox.genesis, application=replace(sandbox.genesis.application, python="3.99"))
     assert type(genesis).decode(genesis.encode()).application.python == "3.99"
     with pytest.raises(p2pledger.BadConfiguration, match=r"needs Python 3\.99"):
         install_applications(tmp_path, genesis, None)
+
+
+CARELESS = """
+import datetime, itertools, time
+COUNT = itertools.count()
+
+class App(Application):
+    @transaction
+    def note(self, ctx: Context) -> None:
+        ctx.store["noted"] = {value}
+
+    @transaction
+    def plan(self, ctx: Context) -> None:
+        ctx.wake_at(0, "crash")
+
+    @scheduled
+    def crash(self, ctx: Context) -> None:
+        raise ValueError("no such lease")
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("value", ["next(COUNT)", "int(time.time())", "datetime.datetime.now().year"])
+def test_the_second_process_finds_counters_and_clocks(tmp_path, value):
+    application = write(tmp_path / "a.py", CARELESS.format(value=value))
+    sandbox = Sandbox(["alice"], application=application, check_determinism=True)
+    with closing(sandbox), pytest.raises(Nondeterministic, match="noted"):
+        sandbox.call("note", by="alice")
+
+
+def test_a_sandbox_shows_the_exceptions_of_calls_and_wake_ups(tmp_path):
+    sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", CARELESS.format(value="{}['lease']")))
+    with pytest.raises(p2pledger.Refused, match=r"a\.py:\d+ in note\s+KeyError: 'lease'"):
+        sandbox.call("note", by="alice")
+    sandbox.call("plan", by="alice")
+    with pytest.raises(p2pledger.P2PLedgerError, match="ValueError: no such lease"):
+        sandbox.advance("1s")

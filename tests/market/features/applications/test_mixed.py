@@ -1,0 +1,131 @@
+"""Calls among fees, freezes, dividends and splits of the paid asset. The expectations come from the business rules."""
+
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.application import Account, Application, Context, Reject, transaction
+from p2pledger.engine.directory.applications import allow_applications, genesis_entry, read_application
+from p2pledger.primitives.applications.values import encode_value
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication, CallPayment
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.operations import parse_operation
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.text.dates import day_text
+from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account
+from tests.market.walk.stage import LEAST_FEE, Stage, found, genesis
+
+CALLERS = "alice", "bob", "carol"
+ACCOUNTS = {**{name: account(name) for name in CALLERS}, "vault": APPLICATION_ACCOUNT}
+SHARE_NAME, CASH_NAME = asset_text(SHARE), asset_text(CASH)
+
+
+class Vault(Application):
+    @transaction
+    def swap(self, ctx: Context, target: Account, units: int, rejects: bool) -> None:
+        ctx.accept(SHARE_NAME, ctx.paid(SHARE_NAME))
+        ctx.pay(target, SHARE_NAME, units)
+        if rejects:
+            raise Reject("changed_mind")
+
+
+class Market:
+    def __init__(self, seed):
+        self.chance, self.freezes, self.seen = random.Random(seed), {}, Counter()
+        code = read_application(Vault)
+        made = replace(genesis("simplex"), rules=NEWEST_RULES, application=genesis_entry(code)).check()
+        allow_applications(made, code)
+        self.stage = Stage.from_genesis(made)
+        self.stage.checked = False
+        found(self.stage, self.do, has_crowd=False)
+
+    def send(self, operations, *signers):
+        listed = (operations,) if isinstance(operations, Operation) else tuple(operations)
+        signed = self.stage.signed(listed, signers, account(signers[0]))
+        return self.stage.block([(signed, listed)], self.stage.now_ms + 1_000).receipt(0)
+
+    def do(self, operations, *signers):
+        assert (receipt := self.send(operations, *signers)).succeeded, (operations, receipt.reason)
+
+    def operation(self, name, **fields):
+        names = Names({name: account(name) for name in ROLES} | ACCOUNTS, {SHARE: 0, CASH: 2})
+        return parse_operation(name, fields, names, self.chance.randbytes(16))
+
+    def holdings(self, asset):
+        return {name: self.stage.books.holding(asset, each).total for name, each in ACCOUNTS.items()}
+
+    def call(self):
+        by, target = self.chance.choice(CALLERS), self.chance.choice(CALLERS)
+        paid, units = self.chance.choice((1, 60, 90, 10**7)), self.chance.choice((0, 5, 30, 10**7))
+        rejects = not self.chance.randrange(5)
+        arguments = encode_value({"target": Account(account(target)), "units": units, "rejects": rejects})
+        shares, cash = self.holdings(SHARE), self.holdings(CASH)
+        money = self.stage.books.native_balance(account(by))
+        receipt = self.send(CallApplication(account(by), "swap", arguments, (CallPayment(SHARE, paid),)), by)
+        is_covered = paid <= shares[by] and units <= shares["vault"] + paid
+        if rejects or not is_covered or by in self.freezes or (units and "vault" in self.freezes):
+            assert not receipt.succeeded
+        elif not self.freezes.keys() & {target, "vault"}:  # A frozen receiver is the concern of the orders' tests.
+            assert receipt.succeeded, receipt.reason
+        if receipt.succeeded:
+            shares[by] -= paid
+            shares["vault"] += paid - units
+            shares[target] += units
+        assert (self.holdings(SHARE), self.holdings(CASH)) == (shares, cash)
+        assert self.stage.books.native_balance(account(by)) == money - LEAST_FEE
+        self.seen["paid" if receipt.succeeded else "frozen" if by in self.freezes else "refused"] += 1
+
+    def freeze_or_release(self):
+        name = self.chance.choice([*self.freezes] * 3 + [*ACCOUNTS])
+        terms = {"power": "freeze", "account": name, "asset": SHARE_NAME, "catches_later": "on"}
+        if name in self.freezes:
+            terms = {"power": "release", "lifts": self.freezes[name].hex()}
+        order = self.operation("order", authority="regulator", approver="court", document="11" * 32, **terms)
+        self.do(order, "regulator", "court")
+        if self.freezes.pop(name, None) is None:
+            self.freezes[name] = order.id
+
+    def pass_week(self):
+        for _ in range(7):
+            for step_ms in DAY_MS - 3, 1, 1, 1:
+                self.stage.block([], self.stage.now_ms + step_ms)
+
+    def next_day(self, weekday):
+        """Return a weekday of the coming week, after today. Day 4 of the Unix calendar was a Monday."""
+        today = self.stage.now_ms // DAY_MS
+        return today + 1 + (4 + weekday - today - 1) % 7
+
+    def dividend(self):
+        shares, cash, record_day = self.holdings(SHARE), self.holdings(CASH), self.next_day(1)
+        days = {"record_day": day_text(record_day), "payment_day": day_text(record_day + 1)}
+        terms = {"kind": "dividend", "asset": SHARE_NAME, "per": "1", "money": CASH_NAME, "amount": "0.01"}
+        self.do(action := self.operation("announce_action", by="issuer", **terms, **days), "issuer", "csdc")
+        self.do(self.operation("fund_action", action=action.id.hex(), money=CASH_NAME, amount="2400"), "issuer")
+        self.pass_week()
+        self.pass_week()
+        assert self.holdings(SHARE) == shares
+        assert self.holdings(CASH) == {name: cash[name] + shares[name] for name in ACCOUNTS}
+
+    def split(self):
+        shares, outturns = self.holdings(SHARE), [{"asset": SHARE_NAME, "new": "2"}]
+        terms = {"kind": "split", "asset": SHARE_NAME, "record_day": day_text(self.next_day(1)), "outturns": outturns}
+        self.do(self.operation("announce_reorganisation", by="issuer", **terms), "issuer", "csdc")
+        self.pass_week()
+        self.pass_week()
+        assert self.holdings(SHARE) == {name: 2 * units for name, units in shares.items()}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_payments_are_conserved_and_a_refused_call_costs_only_its_fee(seed):
+    market = Market(seed)
+    steps = [market.call] * 120 + [market.freeze_or_release] * 16 + [market.dividend, market.split] * 2
+    market.chance.shuffle(steps)
+    for step in steps:
+        step()
+    market.stage.add_up()
+    assert market.seen.keys() == {"paid", "frozen", "refused"}
