@@ -116,10 +116,10 @@ def market(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Market]:
         agreed = made.run("contract", "agree", loan, "--by", "broker-5", "--with", "broker-6")
         assert agreed.code == 0, agreed.talk
         next_day()
-        ledger.transfer("broker-7", "broker-3", BOND, 1).check()
         for who in ("broker-3", "broker-4", "VENUE-B"):
             do.cancel(by=who, instruction="B-GONE")
         next_day()
+        ledger.transfer("broker-7", "broker-3", BOND, 1).check()  # A-LATE settles in the next block.
         taking = {"party": "broker-6", "asset": SHARE, "quantity": 9, "target": "broker-7", "document": JUDGMENT}
         do.order(authority="CSRC", approver="CBIRC", power="forced_transfer", **taking).check()
         assert made.run("readers", "close").code == 0

@@ -46,7 +46,7 @@ def test_the_stored_top_follows_a_table_that_grows_and_shrinks(table: Table) -> 
 def test_a_past_height_is_read_in_part(tmp_path, monkeypatch) -> None:
     written, write = [], Index.write
     monkeypatch.setattr(follower, "_MIN_ITEMS", 1)
-    monkeypatch.setattr(Index, "write", lambda self, histories: (written.append(histories), write(self, histories)))
+    monkeypatch.setattr(Index, "write", lambda self, *given: (written.append(given[0]), write(self, *given)))
     with trading_days(tmp_path / "node") as days:
         versions, block = {}, days.block
         days.block = lambda *values: (block(*values), versions.update({days.world.height: days.world.version}))

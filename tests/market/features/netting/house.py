@@ -114,8 +114,13 @@ def totals(world: World) -> Counter[bytes]:
     return Counter({position: row.total for position, row in world.books.rows(Holding)})
 
 
-def audited(world: World, number: int = 1, before: Counter[bytes] | None = None) -> CycleLine:
-    """Checks what must hold of every closed cycle of both; with ``before``, that exactly the nets have moved."""
+def audited(
+    world: World, number: int = 1, before: Counter[bytes] | None = None, *, may_retry: bool = False
+) -> CycleLine:
+    """Checks what must hold of every closed cycle of both; with ``before``, that exactly the nets have moved.
+
+    With ``may_retry``, a removed trade that was funded during the close may have settled gross in the last block.
+    """
     nets = read(world, CycleNets, "cycle_nets", NET, number, b"", b"")
     pages = [read(world, CycleLegs, "cycle_legs", NET, number, 0, b"")]
     while pages[-1].next:
@@ -126,9 +131,11 @@ def audited(world: World, number: int = 1, before: Counter[bytes] | None = None)
     assert cycle.phase == "closed"
     assert (cycle.entered, cycle.settled, cycle.gridlocked) == (len(outcomes), counts["settled"], counts["gridlocked"])
     assert cycle.settled + cycle.removed == cycle.entered
+    removed = (each for each, outcome in outcomes.items() if outcome != "settled")
+    retried = {each for each in removed if may_retry and state(world, each).irrevocable.height == world.height}
     for identifier, outcome in outcomes.items():
         assert state(world, identifier).settlement is (
-            Settlement.SETTLED if outcome == "settled" else Settlement.FAILING
+            Settlement.SETTLED if outcome == "settled" or identifier in retried else Settlement.FAILING
         )
     moved: Counter[bytes] = Counter()
     for leg in legs:
@@ -139,6 +146,8 @@ def audited(world: World, number: int = 1, before: Counter[bytes] | None = None)
         assert sum(line.net for line in nets.lines if line.asset == asset) == 0
     if before is not None:
         moved.update(before)
+        for leg in (leg for leg in legs if leg.instruction in retried):
+            moved.update({leg.asset + leg.taker: leg.amount, leg.asset + leg.giver: -leg.amount})
         assert totals(world) == moved
     assert not [row for kind in (Short, Gives, Brings) for row in world.books.rows(kind)]
     assert not [row for at, row in world.books.rows(Encumbrance) if row.bucket is Bucket.PAID_IN and b"NET\0" in at]

@@ -230,7 +230,7 @@ def test_work_is_bounded_while_balances_change_and_orders_come(seed: int) -> Non
         if outcome.receipt(0).succeeded:
             expected.update({asset + account(source): -amount, asset + account(target): amount})
         assert check_orders(world.version) + check_escrows(world.version) == []
-    assert audited(world, 1, expected).blocks > 30
+    assert audited(world, 1, expected, may_retry=True).blocks > 30
 
 
 @pytest.mark.parametrize(("phase", "settles"), [(Phase.OPEN, False), (Phase.GATHERING, False), (Phase.REMOVING, True)])
