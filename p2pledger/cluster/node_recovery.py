@@ -8,7 +8,7 @@
     4. check that the others can and may seat a new key    the old key is of no use any more
     5. give the node a new key                             its vote log is empty, and is not a copy
     6. store the validators' addresses
-    7. check the silence again                             the operator retires the key, or the ledger has the new one
+    7. repeat step 2, which must now get its answers       the ledger has the new key
     8. submit ``ReplaceNodeKey``                           the ledger has the new key
 
 Steps 5 and 8 cannot be undone, so each comes after the checks of everything that it relies on. Step 2 passes if nobody
@@ -88,8 +88,10 @@ from p2pledger.primitives.policies import Policy
 _POLL_INTERVAL_S: Final = 0.5
 _SILENCE_S: Final = 25.0
 """How long the others may still count a validator as heard after its machine has lost power."""
-_FIRST_CHECK_TIMEOUT_S: Final = 10.0
-"""How long the first check of the seat waits for the other validators."""
+_FIRST_CHECK_TIMEOUT_S: Final = 20.0
+"""How long the first check of the seat waits for the other validators. A frozen one alone costs up to 10 s."""
+_NON_VOTING_STATES: Final = ("observing", "following")
+"""A validator in these states answers, but does not vote until its operator acts."""
 _KEEPS_KEY_HINT: Final = (
     "The node keeps its key, and 'p2pledger node run' starts it. To give up the key all the same, as after a theft or "
     "a rollback, run 'p2pledger node rekey --yes' and repeat this. The new key then needs {}"
@@ -249,15 +251,8 @@ async def check_seat(
         _, _, sets, _ = await sets_of(client, client.genesis)
         if sets[0][1].signer_index(key) is None and sets[-1][1].signer_index(key) is not None:
             return False  # An earlier run has moved the seat.
-        member_key = remote.consortium.keypair(institution.card.name)
-        contacts = await _fetch_contacts(client, institution)
-        try:
-            await _require_silence(institution, member_key, contacts, [validators for _, validators in sets])
-        except (_StillHeard, InvalidInput):
-            if not retires_key:
-                raise
-            return True
-        return False
+        contacts, known_sets = await _fetch_contacts(client, institution), [validators for _, validators in sets]
+        return await _takes_working_seat(institution, remote, contacts, known_sets, retires_key=retires_key)
 
     if is_sole_validator(institution):
         return
@@ -304,13 +299,16 @@ async def require_replaceable_key(institution: Institution, report: Callable[[st
 
 
 async def _require_quorum(client: Client, remote: RemoteNetwork, institution: Institution) -> None:
-    """Raise CannotConnect unless the other validators that answer form a quorum."""
+    """Raise CannotConnect unless the other validators that answer and can vote form a quorum."""
     _, _, [(_, present), *_], _ = await sets_of(client, client.genesis)
     others = {seat.key: seat.weight for seat in present.members if seat.name != institution.card.name}
     member_key = remote.consortium.keypair(institution.card.name)
     answers = await poll_validators(institution, member_key, await _fetch_contacts(client, institution), others)
-    if (weight := sum(others[key] for key in answers)) < present.quorum:
-        raise CannotConnect("too few of them answer", why=f"their weight is {weight}, of {present.quorum} needed")
+    weight = sum(others[key] for key, health in answers.items() if health.state not in _NON_VOTING_STATES)
+    if weight < present.quorum:
+        raise CannotConnect(
+            "too few of them answer and can vote", why=f"their weight is {weight}, of {present.quorum} needed"
+        )
 
 
 async def _find_obstacle(client: Client, name: str) -> str:
@@ -415,7 +413,12 @@ async def _claim_through(client: Client, remote: RemoteNetwork, institution: Ins
     _store_contacts(institution, contacts, height, known_sets)
     if sets[0][1].signer_index(key) is not None:  # The seat has begun since an earlier run.
         if retires_key:
-            raise _serving_error("its key already has the seat, and --retire-key resumes no such key")
+            hint = (
+                "To finish an interrupted recovery, repeat this without --retire-key. Only if this key, too, was "
+                "stolen or rolled back, run 'p2pledger node rekey --yes' first. Within 24 hours, that needs a vote"
+            )
+            why = "its key already has the seat"
+            raise InvalidInput("this node may need no further key", why=why, hint=hint, code="vote_log_intact")
         await _require_silence(institution, remote.consortium.keypair(institution.card.name), contacts, known_sets)
         if (first_height := await unused_seat_height(client, key)) is None:
             what, why = "this node's vote log may have been rolled back", "it is empty, but its key may have voted"
@@ -424,8 +427,8 @@ async def _claim_through(client: Client, remote: RemoteNetwork, institution: Ins
         return first_height
     planned = sets[-1][1]
     if planned.signer_index(key) is None:
-        if not retires_key:
-            await _require_silence(institution, remote.consortium.keypair(institution.card.name), contacts, known_sets)
+        if await _takes_working_seat(institution, remote, contacts, known_sets, retires_key=retires_key):
+            await _require_quorum(client, remote, institution)
         refusal = await _submit_replacement(client, remote, institution, planned)
         # Despite a refusal, the transaction of an interrupted run may have succeeded.
         _, _, sets, _ = await sets_of(client, client.genesis)
@@ -461,6 +464,20 @@ async def _submit_replacement(
     return ""
 
 
+async def _takes_working_seat(
+    institution: Institution, remote: RemoteNetwork, contacts: Contacts, sets: list[Validators], *, retires_key: bool
+) -> bool:
+    """Return whether the seated key is at work. Unless ``retires_key``, raise as ``_require_silence`` does instead."""
+    member_key = remote.consortium.keypair(institution.card.name)
+    try:
+        await _require_silence(institution, member_key, contacts, sets)
+    except (_StillHeard, InvalidInput):
+        if not retires_key:
+            raise
+        return True
+    return False
+
+
 async def _require_silence(
     institution: Institution, member_key: Keypair, contacts: Contacts, sets: list[Validators]
 ) -> None:
@@ -493,12 +510,8 @@ def _store_contacts(institution: Institution, known: Contacts, height: int, sets
 
 def _require_not_serving(institution: Institution, validators: Validators) -> None:
     if validators.signer_index(bytes.fromhex(institution.card.node_key)) is not None:
-        raise _serving_error("its key already has the seat")
-
-
-def _serving_error(why: str) -> InvalidInput:
-    remedy = "run 'p2pledger node rekey', and repeat this. Within 24 hours of a recovery, the new key needs a vote"
-    return _intact_error(why, remedy)
+        remedy = "run 'p2pledger node rekey', and repeat this. Within 24 hours of a recovery, the new key needs a vote"
+        raise _intact_error("its key already has the seat", remedy)
 
 
 def _intact_error(why: str, remedy: str) -> InvalidInput:

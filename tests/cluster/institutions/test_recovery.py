@@ -344,7 +344,8 @@ def test_a_recovery_can_be_repeated_after_its_seat_has_begun(market):
     seated = recover(market, "D")
     wait_until(lambda: market.at("A", "node", "status", "--no-compare")["height"] >= seated["first_height"] - 1)
     pay(market, "A", "A", "B", 1)
-    assert recover(market, "D", "--retire-key")["code"] == "vote_log_intact"  # It may follow a rollback.
+    refusal = recover(market, "D", "--retire-key")  # It may follow a rollback.
+    assert (refusal["code"], "without --retire-key" in refusal["hint"]) == ("vote_log_intact", True)
     assert recover(market, "D") == seated
     market.start("D", verb="recover")
     assert market.healthy("D")["state"] == "voting"
@@ -362,3 +363,27 @@ def test_the_kept_files_of_a_live_validator_stay_unchanged_and_cannot_halt_the_n
     assert recover(market, "kept", *options, "--retire-key", "--timeout", 5)["code"] == "no_quorum"
     assert contents() == before
     assert market.healthy("D")["seat_notice"] == ""
+
+
+def test_a_working_seat_is_kept_for_the_quorum_although_the_first_check_timed_out(market, monkeypatch):
+    monkeypatch.setattr(node_recovery, "_FIRST_CHECK_TIMEOUT_S", 0)  # As after a slow passphrase, or frozen peers.
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    shutil.copytree(market.home / "D", market.home / "kept", ignore=shutil.ignore_patterns("nodes"))
+    market.stop("C")
+    options = "--address", market.address(), "--retire-key"
+    assert recover(market, "kept", *options, "--timeout", 3).get("code") == "no_quorum"
+    pay(market, "A", "A", "B", 1)
+    market.start("C")
+    market.healthy("C")
+    assert recover(market, "kept", *options)["node_key"] == node_key(market, "kept")
+
+
+def test_a_validator_that_answers_but_cannot_vote_does_not_count_for_the_quorum(market):
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    shutil.copytree(market.home / "D", market.home / "kept", ignore=shutil.ignore_patterns("nodes"))
+    lose(market, "C", "votes.db*")
+    market.start("C")
+    wait_until(lambda: "observing" in market.tried("C", "node", "status", "--no-compare").data)
+    refusal = recover(market, "kept", "--address", market.address(), "--retire-key", "--timeout", 3)
+    assert refusal.get("code") == "no_quorum"
+    pay(market, "A", "A", "B", 1)
