@@ -20,8 +20,8 @@ from tests.cli.conftest import p2pledger_process as p2pledger_process
 from tests.cluster.institutions.conftest import market as market
 from tests.cluster.institutions.market import KEEPER
 from tests.market.features.applications import probe
+from tests.market.features.applications.files import CACHED, write
 from tests.market.features.applications.probe import Probe
-from tests.market.features.applications.test_isolation import CACHED, write
 from tests.services.web.conftest import keypair
 
 PRECISE = """

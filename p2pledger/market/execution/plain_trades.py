@@ -29,6 +29,7 @@ from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Allocate
@@ -51,6 +52,8 @@ def conclude_plain_trade(books: Books, place: BlockContext, operations: Sequence
     """Check the plain trade, if any, of a transaction whose operations have run, and note its market claims."""
     if not place.has(Gate.TRADES_CHECKED_ALIKE):
         return
+    if len(operations) == 1 and type(operations[0]) is CallApplication and len(books.report_entries) < 2:
+        return  # A trade needs two movements. This is the usual call, so it skips the search.
     check_prepared_prices(books, place, operations, _conclude(books, place, operations))
 
 

@@ -23,7 +23,7 @@ import functools
 import sys
 from collections.abc import Callable
 from types import ModuleType
-from typing import Any, Final, TypeVar
+from typing import Any, Final, ParamSpec, TypeVar
 
 STACK_LEVELS: Final = 400
 """The levels of a method. Each Python frame takes one, and in Python 3.11 so do most calls in C."""
@@ -33,8 +33,9 @@ _COUNTS_C_CALLS: Final = sys.version_info < (3, 12)
 _LEDGER_PROBE: Final[Any] = functools.reduce(lambda inner, _: (inner,), range(LEDGER_LEVELS), tuple[Any, ...]())
 _TOO_LOW: Final = (1,)
 _NO_TRACE: Final[Any] = getattr
-"""A trace function in C that traces nothing: ``getattr(frame, "call", None)`` is None."""
+"""A trace function in C that traces nothing. While one is set, Python 3.11 uses no specialised instructions."""
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
+_P = ParamSpec("_P")
 _T = TypeVar("_T")
 
 
@@ -75,12 +76,28 @@ def _descend(levels: int, function: Callable[[], _T]) -> _T:
     return _descend(levels - 1, function) if levels else function()
 
 
-def require_ledger_levels() -> None:
-    """Raise RecursionError unless ``LEDGER_LEVELS`` are left. The ledger's own need depends on its core and caches."""
-    if _COUNTS_C_CALLS:
-        isinstance(None, _LEDGER_PROBE)  # Each nested tuple takes a level, and this is faster than reading the depth.
-    elif _levels_left() < LEDGER_LEVELS:
-        raise RecursionError("maximum recursion depth exceeded")
+def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
+    """Decorate a function of the ledger that a method calls. It raises RecursionError without ``LEDGER_LEVELS``.
+
+    The ledger's own need depends on its core and its caches. With this reserve it never matters, so the ledger's code
+    can also use specialised instructions, which are faster.
+    """
+
+    @functools.wraps(function)
+    def enter(*arguments: _P.args, **options: _P.kwargs) -> _T:
+        if _COUNTS_C_CALLS:
+            isinstance(None, _LEDGER_PROBE)  # Each nested tuple takes a level. It is faster than reading the depth.
+        elif _levels_left() < LEDGER_LEVELS:
+            raise RecursionError("maximum recursion depth exceeded")
+        if sys.gettrace() is not _NO_TRACE:
+            return function(*arguments, **options)
+        sys.settrace(None)
+        try:
+            return function(*arguments, **options)
+        finally:
+            sys.settrace(_NO_TRACE)
+
+    return enter
 
 
 def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context) -> _T:

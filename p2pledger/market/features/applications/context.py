@@ -29,7 +29,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Method, Reject
-from p2pledger.primitives.applications.isolation import require_ledger_levels
+from p2pledger.primitives.applications.isolation import ledger_entry
 from p2pledger.primitives.applications.parameters import check_arguments
 from p2pledger.primitives.applications.values import (
     MAX_INTEGER,
@@ -98,6 +98,7 @@ class Store:
     def __init__(self) -> None:
         raise TypeError("only the ledger creates a Store; test an application in a Sandbox")
 
+    @ledger_entry
     def get(self, key: Key, default: Any = None) -> Any:
         """Return the value under a key, or ``default`` if there is none."""
         row = self._read(key)
@@ -108,23 +109,25 @@ class Store:
             raise KeyError(key)
         return value
 
+    @ledger_entry
     def __contains__(self, key: Key) -> bool:
         return self._read(key) is not None
 
+    @ledger_entry
     def __setitem__(self, key: Key, value: Any) -> None:
         if value is None:
             raise ValueError("None cannot be stored; delete the key instead")
-        require_ledger_levels()
         self._write(key, StoreRow(data := encode_within(value, MAX_VALUE_BYTES, "a value")), len(data))
 
+    @ledger_entry
     def __delitem__(self, key: Key) -> None:
         """Delete a key. It need not exist."""
-        require_ledger_levels()
         self._write(key, None, 0)
 
     def __iter__(self) -> Iterator[Any]:
         raise TypeError("a store is not iterable; use scan")
 
+    @ledger_entry
     def scan(
         self, *prefix: KeyPart, after: Key | None = None, limit: int | None = None
     ) -> Iterator[tuple[tuple[Any, ...], Any]]:
@@ -134,28 +137,29 @@ class Store:
         """
         if limit is not None and (type(limit) is not int or limit < 0):
             raise ValueError("limit must be None, or an integer from 0")
-        require_ledger_levels()
         start = None if after is None else _row_key(after)
         return self._scan(self._books.rows(StoreRow, StoreRow.prefix(encode_key(prefix)), start), limit)
 
     def _scan(self, rows: Iterator[tuple[bytes, StoreRow]], limit: int | None) -> Iterator[tuple[tuple[Any, ...], Any]]:
         self._meter.spend(1)
         count = 0
-        while count != limit:
-            require_ledger_levels()
-            try:
-                key, row = next(rows, (b"", None))
-            except Exception as error:
-                self._meter.note(error)
-                raise
-            if row is None:
-                return
+        while count != limit and (item := self._next_item(rows)):
             count += 1
-            self._meter.spend(1 + len(row.value) // _STEP_BYTES)
-            yield decode_key(key[1:]), decode_stored(row.value)
+            yield item
+
+    @ledger_entry
+    def _next_item(self, rows: Iterator[tuple[bytes, StoreRow]]) -> tuple[tuple[Any, ...], Any] | None:
+        try:
+            key, row = next(rows, (b"", None))
+        except Exception as error:
+            self._meter.note(error)
+            raise
+        if row is None:
+            return None
+        self._meter.spend(1 + len(row.value) // _STEP_BYTES)
+        return decode_key(key[1:]), decode_stored(row.value)
 
     def _read(self, key: Key) -> StoreRow | None:
-        require_ledger_levels()
         row_key = _row_key(key)
         try:
             row = self._books.row(StoreRow, row_key)
@@ -226,11 +230,12 @@ class Context:
         """The block's height."""
         return self._place.height
 
+    @ledger_entry
     def paid(self, asset: str) -> int:
         """Return the smallest units of an asset, such as ``EUR@BANK``, that came with this call. It accepts nothing."""
-        require_ledger_levels()
         return self._payments.get(_asset_id(asset), 0)
 
+    @ledger_entry
     def accept(self, asset: str, units: int) -> None:
         """Keep smallest units that came with this call, or raise Reject ``underpaid``.
 
@@ -244,12 +249,12 @@ class Context:
             raise Reject("underpaid", f"{units - left} more {asset} needed")
         self._unaccepted[identifier] = left - units
 
+    @ledger_entry
     def balance(self, asset: str) -> int:
         """Return the smallest units of an asset that the application's account can pay. Frozen units do not count.
 
         The payments of this call are included.
         """
-        require_ledger_levels()
         identifier = _asset_id(asset)
         self._meter.spend(1)
         try:
@@ -260,6 +265,7 @@ class Context:
             self._meter.note(error)
             raise
 
+    @ledger_entry
     def pay(self, target: Account, asset: str, units: int) -> None:
         """Pay smallest units from the application's account. A payment of 0 does nothing.
 
@@ -288,6 +294,7 @@ class Context:
                 raise
             raise Reject("payout_refused", error.reason.title) from None
 
+    @ledger_entry
     def emit(self, name: str, /, **fields: object) -> None:
         """Add an event, which clients read with ``application_events``."""
         self._require_writing("emit")
@@ -301,6 +308,7 @@ class Context:
             self._meter.note(error)
             raise
 
+    @ledger_entry
     def wake_at(self, time_ms: int, method: str, /, **arguments: object) -> None:
         """Run a ``@scheduled`` method at the start of the first later block whose time is at least ``time_ms``.
 
@@ -325,7 +333,6 @@ class Context:
     def _require_writing(self, action: str) -> None:
         if not self._may_write:
             raise TypeError(f"a query or an invariant cannot use {action}")
-        require_ledger_levels()
 
 
 def create_context(

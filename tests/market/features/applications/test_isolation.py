@@ -16,17 +16,8 @@ from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.validation import Sandbox
 from tests.cli.conftest import p2pledger_process as p2pledger_process
 from tests.cluster.institutions.conftest import market as market
+from tests.market.features.applications.files import CACHED, write
 from tests.market.features.applications.probe import CASH, Probe
-
-HEAD = """
-import contextlib, decimal, functools, json, re
-from p2pledger.application import Account, Application, Context, Reject, query, scheduled, transaction
-"""
-
-
-def write(path, body):
-    path.write_text(f"{HEAD}{body}\n# {path}\n")
-    return f"{path}:App"
 
 
 def at_depth(frames, function):
@@ -36,22 +27,6 @@ def at_depth(frames, function):
 def root_after(sandbox, block):
     (other := sandbox.copy()).execute(block)
     return other.state.root()
-
-
-CACHED = """
-@functools.cache
-def price(number):
-    return 100 if number == 0 else price(number - 1) * 101 // 100
-
-class App(Application):
-    @transaction
-    def buy(self, ctx: Context, number: int) -> None:
-        ctx.store["price", number] = price(number)
-
-    @query
-    def quote(self, ctx: Context, number: int) -> int:
-        return price(number)
-"""
 
 
 def test_a_query_does_not_change_the_result_of_a_pure_cached_function(tmp_path):

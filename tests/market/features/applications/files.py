@@ -1,0 +1,27 @@
+"""Writes the files of small applications."""
+
+HEAD = """
+import contextlib, decimal, functools, json, re
+from p2pledger.application import Account, Application, Context, Reject, query, scheduled, transaction
+"""
+
+
+def write(path, body):
+    path.write_text(f"{HEAD}{body}\n# {path}\n")
+    return f"{path}:App"
+
+
+CACHED = """
+@functools.cache
+def price(number):
+    return 100 if number == 0 else price(number - 1) * 101 // 100
+
+class App(Application):
+    @transaction
+    def buy(self, ctx: Context, number: int) -> None:
+        ctx.store["price", number] = price(number)
+
+    @query
+    def quote(self, ctx: Context, number: int) -> int:
+        return price(number)
+"""
