@@ -107,6 +107,10 @@ class FinalState(Protocol):
     def give_way(self) -> Callable[[], None]:
         """The function that a long query calls between its reads, so that settlement goes first."""
 
+    @property
+    def thread_cpu_s(self) -> Callable[[], float]:
+        """The clock by which a long query limits its processor time."""
+
 
 class BlockSignal(Protocol):
     """Connects an index to the node's block log.

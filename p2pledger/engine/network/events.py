@@ -165,9 +165,10 @@ class InlineBudgetSet:
 
 @dataclass(frozen=True, slots=True)
 class QueryGateSet:
-    """The function that long queries call between their reads, which becomes ``Node.give_way``."""
+    """The functions with which long queries pause and time themselves, which become attributes of the ``Node``."""
 
     give_way: Callable[[], None]
+    thread_cpu_s: Callable[[], float] = lambda: 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -464,8 +464,8 @@ class Peer:
                     self._discovery.port = port
             case InlineBudgetSet(budget_us):
                 self.node.set_inline_budget(budget_us, works_once_per_view=budget_us >= SHARED_CORE_INLINE_US)
-            case QueryGateSet(give_way):
-                self.node.give_way = give_way
+            case QueryGateSet(give_way, thread_cpu_s):
+                self.node.give_way, self.node.thread_cpu_s = give_way, thread_cpu_s
             case SpareCoresSet(count):
                 if self._routes is not None:
                     self._routes.set_spare_cores(count)

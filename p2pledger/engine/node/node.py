@@ -139,6 +139,7 @@ class Node:
         """Wraps the job that executes a block, so that the shell can time it."""
         self.give_way: Callable[[], None] = lambda: None
         """Called by long queries between their reads of the state, so that the shell can pause them."""
+        self.thread_cpu_s: Callable[[], float] = lambda: 0.0
         self._slow_execution_until_ms = 0
         """Until when blocks run in a thread, because the core has left many transactions to Python."""
         self.transactions_final = 0

@@ -91,7 +91,8 @@ class NodeServer:
         )
         if peer is not None:
             self._driver.holds_submissions = lambda: peer.node.holds_submissions
-            peer.configure(QueryGateSet(self._driver.query_gate.give_way))
+            gate = self._driver.query_gate
+            peer.configure(QueryGateSet(gate.give_way, gate.thread_cpu_s))
         self._spare_cores = SpareCores(processor_count(), self._on_spare_cores)
         self._on_spare_cores(self._spare_cores.count)
         self._share_cores(config.peer_addresses)

@@ -40,6 +40,10 @@ class QueryGate:
         self._query.began_cpu_s = time.thread_time()
         return query()
 
+    def thread_cpu_s(self) -> float:
+        """Return the processor time of the calling thread."""
+        return time.thread_time()
+
     def give_way(self) -> None:
         """Pause the calling query if that is due. In other threads it does nothing."""
         if not self._is_node_busy() or time.perf_counter() < self._query.runs_until_s:

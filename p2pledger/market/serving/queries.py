@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import chain
@@ -425,10 +424,10 @@ def _rehearsal(final: FinalState, fields: Fields, reader: Reader) -> tuple[Calla
     state, height, rules, give_way = final.final_version, final.final_height, final.next_rules_version, final.give_way
 
     def transactions() -> Iterator[SignedTransaction]:
-        began_s = time.thread_time()
+        began_s = final.thread_cpu_s()
         for data in encoded:
             give_way()
-            if time.thread_time() - began_s > _MAX_REHEARSAL_S:
+            if final.thread_cpu_s() - began_s > _MAX_REHEARSAL_S:
                 return
             signed = SignedTransaction.decode(data, limit_bytes=final.genesis.parameters.max_transaction_bytes)
             operations = signed.transaction.operations

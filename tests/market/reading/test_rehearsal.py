@@ -37,6 +37,7 @@ def test_a_costly_rehearsal_answers_for_its_first_transactions():
         final_height=world.height,
         next_rules_version=world.rules_version,
         give_way=lambda: None,
+        thread_cpu_s=time.thread_time,
     )
     run, _ = _rehearsal(final, Fields((encoded, 0), what="query rehearse", count=2), reader(world, "bob"))
     began_s = time.thread_time()
