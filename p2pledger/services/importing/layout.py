@@ -114,6 +114,7 @@ class Layout:
         given |= dict.fromkeys(empty, IGNORE)
         self._by_position = {int(key[1:]) - 1: meaning for key, meaning in given.items() if _POSITION.fullmatch(key)}
         self._by_name = {key_of(key): meaning for key, meaning in given.items() if not _POSITION.fullmatch(key)}
+        self._currency_word = self._find_currency_word()
         table, self.headings = self._choose_table()
         self._rival = self._find_rival(table)
         self.names += [""] * (len(self.headings) - len(self.names))
@@ -346,9 +347,34 @@ class Layout:
                 headings[codes[0]] = Heading("instrument")
         return _resolve_choices(table, names, headings)
 
+    def _mapped_meaning(self, at: int, name: str) -> str | None:
+        return self._by_position.get(at) or (self._by_name.get(key_of(name)) if name else None)
+
+    def _find_currency_word(self) -> str:
+        """Return the doubtful code that ends the amount's header in capitals, as in ``NET AMT ALL``, if it is money.
+
+        It is if nothing else gives the currency, or if it is the default. Beside a column of currencies, only a code of
+        ISO 4217 in an unmapped header counts, and each row must then agree with it.
+        """
+        default = self._format.defaults.get("currency", "").partition("@")[0]
+        has_column, has_unit, words = False, False, []
+        for at, name in enumerate(self.names):
+            mapped, word = self._mapped_meaning(at, name), name[-3:]
+            is_doubtful = _is_last_word(name, word) and _is_unknown_code(name, word)
+            known = _known_heading("trades", name, word * is_doubtful) if name else Heading(IGNORE)
+            has_column |= (mapped or known.meaning) == "currency"
+            if (mapped or known.meaning) in ("amount", "gross_amount", NET_AMOUNT):
+                if is_doubtful:
+                    words.append((word, bool(mapped)))
+                else:
+                    has_unit |= bool(known.unit.currencies)
+        if has_column or has_unit:
+            return next((word for word, is_mapped in words if word in CURRENCY_WORDS and not is_mapped), "")
+        return default or next((word for word, _ in words), "")
+
     def _heading(self, table: str, at: int, name: str) -> Heading:
-        meaning = self._by_position.get(at) or (self._by_name.get(key_of(name)) if name else None)
-        known = _known_heading(table, name) if name else Heading(IGNORE)
+        meaning = self._mapped_meaning(at, name)
+        known = _known_heading(table, name, self._currency_word) if name else Heading(IGNORE)
         if meaning == IGNORE:
             return known._replace(meaning=IGNORE, is_mapped=True)
         if known.meaning == "amount" and known.is_first_choice:
@@ -371,7 +397,7 @@ class Layout:
 
     def _is_guessed_currency(self, table: str, name: str, suffix: str, meaning: str) -> bool:
         """Return whether a mapped header ends in three capitals that are no known currency, and none is needed."""
-        if not _is_unknown_code(name, suffix):
+        if not _is_unknown_code(name, suffix) or suffix == self._currency_word:
             return False
         meanings = {*self._by_name.values(), *self._by_position.values()}
         if meaning != "amount" or suffix == "NET" or not name.endswith((")", "]")):
@@ -459,14 +485,14 @@ def _resolve_choices(table: str, names: Sequence[str], headings: Sequence[Headin
 
 
 @lru_cache(maxsize=4_096)
-def _known_heading(table: str, name: str) -> Heading:
+def _known_heading(table: str, name: str, currency_word: str = "") -> Heading:
     """Look up a header. Suffixes are tried first, since ``Amount (€)`` and ``Amount`` have the same key."""
     known, splits = HEADERS[table], list(_splits(name))
     whole = known.get(key_of(name))
     if whole and not any(key_of(stem) == key_of(name) for stem, _ in splits):
         return Heading(*whole)
     for stem, suffix in splits:
-        if _is_unknown_code(name, suffix) and _is_last_word(name, suffix):
+        if suffix != currency_word and _is_unknown_code(name, suffix) and _is_last_word(name, suffix):
             continue
         if key_of(stem) in known and (heading := _with_suffix(table, Heading(*known[key_of(stem)]), suffix)):
             return heading

@@ -124,3 +124,23 @@ def test_a_currency_in_brackets_is_not_replaced_by_the_default(tmp_path, code):
     assert problems(
         read(tmp_path, text, defaults={**DEFAULTS, "currency": "EUR"}, columns={f"Paid ({code})": "amount"})
     )
+
+
+@pytest.mark.parametrize("code", ["ALL", "TOP", "BTC"])
+@pytest.mark.parametrize(("amount", "is_mapped"), [("NET AMT", False), ("PAID", True)])
+@pytest.mark.parametrize("is_default", [False, True])
+def test_the_last_word_of_the_amount_may_give_the_currency(tmp_path, code, amount, is_mapped, is_default):
+    text = f"REF,TRADE DATE,SIDE,ISIN,QTY,PRICE {code},FEES {code},{amount} {code}\nT,2026-03-02,Buy,{BOND},5,2,1,11"
+    columns = {f"{amount} {code}": "amount"} if is_mapped else {}
+    defaults = {**DEFAULTS, "currency": code} if is_default else DEFAULTS
+    [(_, cells)] = read(tmp_path, text, defaults=defaults, columns=columns)
+    assert (cells["amount"], cells["currency"]) == ("11", code)
+
+
+def test_an_amount_in_lek_must_agree_with_its_row_unless_it_is_mapped(tmp_path):
+    text = f"{HEADER},QTY,NET AMT ALL\n{ROW},5,9"
+    [(_, cells)] = read(tmp_path, text.replace("EUR", "ALL"), defaults=DEFAULTS)
+    assert cells["currency"] == "ALL"
+    assert "shown in ALL" in problems(read(tmp_path, text, defaults=DEFAULTS))[0][2]
+    [(_, cells)] = read(tmp_path, text, defaults=DEFAULTS, columns={"NET AMT ALL": "amount"})
+    assert cells["currency"] == "EUR"
