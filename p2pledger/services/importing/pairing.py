@@ -199,11 +199,12 @@ class Pairing:
     async def _ask_about_pairs(self) -> None:
         """Do not report a row as paired if the ledger would leave its side waiting, as for another client."""
         by_firm = defaultdict[bytes, dict[int, Instruct]](dict)
-        for number in self.paired.keys() - self._answered:
-            if (link := self._links.get(number)) and not link.first:  # Its other operations would change the answer.
+        for number, link in self._links.items():  # In the order of sending, which decides between near amounts.
+            # A link's other operations would change the answer.
+            if number in self.paired and number not in self._answered and not link.first:
                 by_firm[self._market.firm(link.side.own)][number] = link.side.side_to_send(self._market)
         for sides in by_firm.values():
-            answers = await fetch_answers(self._market.client, map(sides.__getitem__, sorted(sides)))
+            answers = await fetch_answers(self._market.client, sides.values())
             for number, side in sides.items():
                 if side.id in answers and answers[side.id].answer == "new":
                     del self.paired[number]
