@@ -12,7 +12,7 @@ import os
 import re
 import signal
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import redirect_stdout
 from contextvars import ContextVar
 from decimal import Decimal
@@ -112,11 +112,12 @@ def missing_text(line: ShortLine, asset_label: str = "") -> str:
     return f"lacks {amount_text(line.needed - line.free, line.decimals)} {asset_label or asset_text(line.asset)}"
 
 
-def lacks_text(line: ShortLine) -> str:
+def lacks_text(line: ShortLine, labels: Mapping[bytes, str] | None = None) -> str:
     """Format a shortfall with its party, such as ``broker-3 lacks 2,000,000.00 CNY@ICBC``."""
     from p2pledger.primitives.notation.quoting import party_label
 
-    return f"{party_label(line.name)} {missing_text(line)}"
+    labels = labels or {}
+    return f"{labels.get(line.account) or party_label(line.name)} {missing_text(line, labels.get(line.asset, ''))}"
 
 
 def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:

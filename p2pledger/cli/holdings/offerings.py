@@ -68,7 +68,7 @@ def _facts(line: OfferingLine, names: Names) -> dict[str, object]:
         "registration": line.registration,
         "prospectus": line.prospectus.hex(),
         "method": line.method.replace("_", " "),
-        "on offer": f"{_number(line.quantity)} {asset_text(line.security)}, in lots of {_number(line.lot)}",
+        "on offer": f"{_number(line.quantity)} {names.asset_label(line.security)}, in lots of {_number(line.lot)}",
         "over-allotment": _number(line.over_allotment),
         "face value" if line.max_rate else "price": f"{_number(line.price)}"
         + f" to {_number(line.max_price)}" * bool(line.max_price)

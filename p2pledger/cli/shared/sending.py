@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import field
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -131,6 +132,8 @@ class Ending:
     """The earlier outcome, if the command was a repeat. ``valid_until`` is then unknown, and 0."""
     at_brokers: tuple[str, ...] = ()
     """Sentences that name the brokers which hold what a customer lacks."""
+    labels: Mapping[bytes, str] = field(default_factory=dict)
+    """The labels of the accounts and securities in the rule and the shortfalls."""
 
     @classmethod
     def of_repeat(cls, first: Outcome) -> Ending:
@@ -168,6 +171,7 @@ class Ending:
         that name; ``made`` is the identifier of the object that it created.
         """
         from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+        from p2pledger.primitives.responses.labels import label_assets
 
         good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
         told = f"{self.id.hex()}  " + (
@@ -183,7 +187,8 @@ class Ending:
         else:
             which = "" if operation or self.operation == WHOLE_TRANSACTION else f" (operation {self.operation + 1})"
             print(f"{bad}: {Reason(self.code).title}{which}  {told}")
-            say_refusal(self.code, self.rule, operation, [*map(lacks_text, self.short), *self.at_brokers])
+            lacks = [lacks_text(line, self.labels) for line in self.short]
+            say_refusal(self.code, label_assets(self.rule, self.labels.get), operation, [*lacks, *self.at_brokers])
 
 
 async def with_key(
@@ -243,6 +248,7 @@ async def ended(
     import time
 
     from p2pledger.client.api.idempotency import find_first_of_refused
+    from p2pledger.client.api.labels import fetch_refusal_labels
     from p2pledger.engine.rpc.failover import read_with_retry
     from p2pledger.primitives.errors import P2PLedgerError
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
@@ -277,7 +283,8 @@ async def ended(
     short = await _short_of(client, transaction) if found.code == Reason.INSUFFICIENT_FREE else ()
     waits = () if found.code or simulate else await waits_for(client, transaction.operations)
     result = found.height, found.code, at, rule, simulate, seconds, short, waits
-    return Ending(transaction.id, transaction.valid_until, *result, at_brokers=await _held_at_brokers(client, short))
+    at_brokers, labels = await _held_at_brokers(client, short), await fetch_refusal_labels(client, rule, short)
+    return Ending(transaction.id, transaction.valid_until, *result, at_brokers=at_brokers, labels=labels)
 
 
 async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine, ...]:

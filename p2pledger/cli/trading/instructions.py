@@ -264,9 +264,12 @@ def instruction_simulate(
     \b
     Example: p2pledger instruction simulate T-1 --by broker-1
     """
+    from p2pledger.client.api.labels import fetch_refusal_labels
     from p2pledger.primitives.reasons import Reason, refusing_rule_name
+    from p2pledger.primitives.responses.labels import label_assets
 
     short: list[ShortLine] = []
+    labels: dict[bytes, str] = {}
 
     async def ask(client: Queries, names: Names) -> Viewed[Forecast]:
         maker = account_named_by(names, by) if by else b""
@@ -274,6 +277,7 @@ def instruction_simulate(
         said = await client.forecast(wanted)
         if said.statement.code == Reason.INSUFFICIENT_FREE:
             short.extend((await client.instruction_reasons(wanted)).statement.short)
+        labels.update(await fetch_refusal_labels(client, said.statement.rule, short))
         return said
 
     answer, _ = read_view(common.directory, common.node, ask, reader, at=at)
@@ -285,9 +289,8 @@ def instruction_simulate(
         end = "settle" if found.code == 0 else f"be refused: {Reason(found.code).title}"
         print(f"it {sure} {end} at {time_text(found.time_ms)}")
         if found.code:
-            say_refusal(
-                found.code, refusing_rule_name(found.code, found.rule, "settle"), "settle", map(lacks_text, short)
-            )
+            rule = label_assets(refusing_rule_name(found.code, found.rule, "settle"), labels.get)
+            say_refusal(found.code, rule, "settle", [lacks_text(line, labels) for line in short])
     if found.code:
         raise SystemExit(1)
 

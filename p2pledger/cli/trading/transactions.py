@@ -250,6 +250,7 @@ def show(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.labels import fetch_refusal_labels
     from p2pledger.client.api.references import find_unique_match
     from p2pledger.client.api.transaction_lookup import outcomes_from_index
     from p2pledger.primitives.errors import InvalidInput
@@ -258,6 +259,8 @@ def show(
     if not re.fullmatch(r"[0-9a-fA-F]{4,64}", identifier):
         why = "give 4 to 64 hexadecimal digits"
         raise InvalidInput(f"{identifier!r} is not the id of a transaction", why=why, code="bad_id")
+
+    labels: dict[bytes, str] = {}
 
     async def run() -> tuple[bytes, int, int, Any]:
         async with RemoteNetwork(common.directory).connect(node=common.node) as client:
@@ -273,9 +276,13 @@ def show(
                 wanted, last = named.id, named.number
                 if not last:
                     height, outcomes = await outcomes_from_index(client, (wanted,))
-                    return wanted, valid_until or 0, height, outcomes.get(wanted)
+                    if outcome := outcomes.get(wanted):
+                        labels.update(await fetch_refusal_labels(client, outcome.rule))
+                    return wanted, valid_until or 0, height, outcome
             answer = await client.lookup([(last, wanted)])
-            return wanted, last, answer.height, answer.lines[0]
+            if line := answer.lines[0]:
+                labels.update(await fetch_refusal_labels(client, line.rule))
+            return wanted, last, answer.height, line
 
     wanted, valid_until, final_height, line = trio.run(run)
     if common.as_json:
@@ -299,6 +306,6 @@ def show(
         else:
             say("it can no longer become final; one that was final long ago is not remembered under its id")
     else:
-        Ending(wanted, valid_until, line.height, line.code, line.operation, line.rule).tell()
+        Ending(wanted, valid_until, line.height, line.code, line.operation, line.rule, labels=labels).tell()
     if line is None or line.code != 0:
         raise SystemExit(1)

@@ -5,14 +5,16 @@ They depend on the session's reader. A node of an earlier release has none, so n
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.responses.labels import MAX_LABELS, Labels
+from p2pledger.primitives.responses.labels import MAX_LABELS, Labels, assets_in
+from p2pledger.primitives.responses.views import ShortLine
 from p2pledger.primitives.schema.forms import Account, AssetName, Field, ListOf, Operation, Record, Row
 
 
@@ -26,6 +28,14 @@ async def fetch_labels(client: Queries, identifiers: Iterable[bytes]) -> dict[by
         if error.code != "unknown_view":
             raise
     return labels
+
+
+async def fetch_refusal_labels(client: Queries, rule: str, short: Sequence[ShortLine] = ()) -> dict[bytes, str]:
+    """Return the labels for a refusal's rule and shortfalls. A failed lookup must not hide the refusal."""
+    try:
+        return await fetch_labels(client, [*assets_in(rule), *identifiers_in(short)])
+    except P2PLedgerError:
+        return {}
 
 
 async def names_with_labels(client: Queries, names: Names, subject: object) -> Names:

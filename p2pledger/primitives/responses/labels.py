@@ -8,12 +8,14 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.matching import Difference, TradeBreak
 from p2pledger.primitives.text.display import escape_invisible
 
 MAX_LABELS: Final = 1_000
 """The limit on identifiers in one query for labels."""
+_ASSET_CODE: Final = re.compile(r"(?<![\w@(])[A-Z0-9]{1,12}@[A-Z0-9]{1,4}(?![\w@])")
+"""An asset's code, unless it follows the bracket of a label."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +38,16 @@ def security_label(asset: bytes, name: str) -> str:
     """
     code = asset_text(asset)
     return code if name.strip() in ("", code, code.partition("@")[0]) else f"{escape_invisible(name)} ({code})"
+
+
+def assets_in(text: str) -> list[bytes]:
+    """Return the assets that a text, such as the rule of a refusal, names by their codes."""
+    return [asset_id(code) for code in _ASSET_CODE.findall(text)]
+
+
+def label_assets(text: str, label_of: Callable[[bytes], str | None]) -> str:
+    """Return a text with labels in place of the codes of assets. A code that has no label stays."""
+    return _ASSET_CODE.sub(lambda code: label_of(asset_id(code[0])) or code[0], text)
 
 
 def labelled_differences(

@@ -25,7 +25,7 @@ _MAX_CHECKED: Final = 100
 async def warn_of_own_accounts(market: Market, traders: Iterable[bytes]) -> list[str]:
     """Warn if trades name the own account of a customer who has a sub-account at the importing broker."""
     brokers = [each for each in market.own[:1] if Role.DEPOSITORY not in market.parties[each].roles]
-    investors = sorted(each for each in traders if market.is_investor(each) and each not in market.absent)
+    investors = sorted(each for each in traders if market.is_end_customer(each) and each not in market.absent)
     pairs = {f"{x.hex()}/{y.hex()}": (x, y) for x in brokers for y in investors[:_MAX_CHECKED] if x != y}
     for text, found in (await find_all_sub_accounts(market.client, pairs)).items() if pairs else ():
         if found:
@@ -151,14 +151,14 @@ class Customers:
             if outcome.ok:
                 del self._registrations[job.needs[0]]
             else:
-                staging.fail(job.row, "broker", refusal(outcome))
+                staging.fail(job.row, "broker", refusal(self._market, outcome))
 
         def opened(job: Job, outcome: Outcome) -> None:
             [opening] = job.operations
             assert isinstance(opening, OpenSubAccount)
             if not outcome.ok:
                 again = ". Run the import again" * (outcome.code == Reason.ALREADY_REGISTERED)
-                return staging.fail(job.row, "broker", refusal(outcome) + again)
+                return staging.fail(job.row, "broker", refusal(self._market, outcome) + again)
             market.absent.discard(opening.id)
             return staging.mark(job.row, State.ENTERED)
 

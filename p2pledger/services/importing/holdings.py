@@ -86,7 +86,7 @@ class Holdings:
                 raise BadCell("instrument", f"{cause}. For a further holding, write {asset_text(asset)}")
         self._issued[asset] = self._issued.get(asset, 0) + amount
         if self._issued[asset] > U64_MAX:
-            raise BadCell("quantity", f"all holdings of {asset_text(asset)} together exceed 64 bits")
+            raise BadCell("quantity", f"all holdings of {market.asset_label(asset)} together exceed 64 bits")
         if amount and len(market.namesakes(asset_text(asset)[:12])) == 1:  # The ledger adds up several registers.
             described = await market.description(asset)
             if described and 0 < described.issue_size < self._issued[asset] - line.redeemed:
@@ -112,7 +112,9 @@ class Holdings:
             if await self._is_imported(*row.data):  # A run that was killed has sent it just before.
                 self._staging.mark(row, State.PRESENT)
             else:
-                holds = f"{self._market.name(account)} already has {asset_text(asset)} from outside the files"
+                holds = (
+                    f"{self._market.name(account)} already has {self._market.asset_label(asset)} from outside the files"
+                )
                 self._staging.fail(row, "quantity", f"{holds}, so this cannot be an opening holding")
 
     async def enter(self, sender: Sender) -> None:
@@ -140,7 +142,7 @@ class Holdings:
         elif outcome.code == Reason.ACCOUNT_EXISTS:
             self._repeats.append(job.row)
         else:
-            self._staging.fail(job.row, "", refusal(outcome))
+            self._staging.fail(job.row, "", refusal(self._market, outcome))
 
     async def _is_imported(self, account: bytes, asset: bytes, amount: int | None = None) -> bool:
         """Return whether a holding is known to be imported: with this amount, or with any if that is None."""

@@ -31,10 +31,11 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import Describe
 from p2pledger.primitives.market.lookalikes import skeleton, skeleton_with_marks
-from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, Tier
-from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name, suggest_name
+from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, Role, Tier
+from p2pledger.primitives.names import AssetKind, asset_text, genesis_account_id, match_known_name, suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.labels import security_label
 from p2pledger.primitives.responses.netting import NetLine
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -43,6 +44,7 @@ from p2pledger.services.importing.quantities import PENCE_MARKETS, Quotation
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import UNITS
 
+END_CUSTOMER_ROLES: Final = frozenset({Role.INVESTOR, Role.ISSUER})
 Position: TypeAlias = tuple[bytes, bytes]
 """An account and an asset."""
 
@@ -72,7 +74,7 @@ class Market:
         self.bad_names: set[str] = set()
         """The parties and instruments whose own rows have a problem."""
         self.own: list[bytes] = []
-        """The parties whose keys are in the directory: first depositories and other founders, last investors."""
+        """The parties whose keys are in the directory: first depositories and other founders, last customers."""
         self.now_ms = self.rules_version = self.horizon_day = self.fee = 0
         self.reads_all = True
         self._names = Names()
@@ -124,12 +126,12 @@ class Market:
         own = [await self.read_policy(one) for one in dict.fromkeys(named) if one is not None and one in self.parties]
         own = list(filter(self.keys_of, own))
         self.own = sorted(
-            own, key=lambda x: ("depository" not in self.parties[x].roles, self.is_investor(x), x not in founders)
+            own, key=lambda x: ("depository" not in self.parties[x].roles, self.is_end_customer(x), x not in founders)
         )
 
-    def is_investor(self, account: bytes) -> bool:
-        """Return whether an account is a party with no other role, such as a customer whose key its broker keeps."""
-        return account in self.parties and set(self.parties[account].roles) == {"investor"}
+    def is_end_customer(self, account: bytes) -> bool:
+        """Return whether an account is a party that only invests or issues, so that a broker may keep its key."""
+        return account in self.parties and END_CUSTOMER_ROLES.issuperset(self.parties[account].roles)
 
     async def _load_parties(self) -> None:
         self._names = await fetch_all_names(self.client)
@@ -146,7 +148,7 @@ class Market:
         It is ``party``, the institution or a founder. ``own`` and ``keys_of`` then treat it as a local party. The keys
         of customers, which a broker may keep beside a clerk's, never stand in for the firm's.
         """
-        if not all(map(self.is_investor, self.own)) or self.find_party(party) in self.own:
+        if not all(map(self.is_end_customer, self.own)) or self.find_party(party) in self.own:
             return False
         names = party, self.remote.institution.card.name if self.remote.institution else ""
         await self.look_up(names)
@@ -358,8 +360,13 @@ class Market:
         names = (name for name, each in self._accounts.items() if each == account and "/" in name)
         return next(names, account.hex())
 
+    def asset_label(self, asset: bytes) -> str:
+        """Return a security's name and code, or the code of money."""
+        line = self.assets.get(asset)
+        return security_label(asset, line.name if line and line.kind != AssetKind.MONEY else "")
+
     def amount(self, asset: bytes, units: int) -> str:
-        return f"{amount_text(units, self.assets[asset].decimals)} {asset_text(asset)}"
+        return f"{amount_text(units, self.assets[asset].decimals)} {self.asset_label(asset)}"
 
     def keys_of(self, account: bytes) -> tuple[Keypair, ...]:
         """Return the local keys that sign for an account, or none if there are too few. Call ``read_policy`` first."""

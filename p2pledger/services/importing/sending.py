@@ -32,6 +32,7 @@ from p2pledger.primitives.market.opening_holdings import salt_of as salt_of
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.responses.labels import label_assets
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.rehearsal import Rehearsal, Step
@@ -59,9 +60,9 @@ _REMEDIES: Final = (
 """For a refusal's code and words of its rule, the command that makes the missing record."""
 
 
-def refusal(outcome: Outcome) -> str:
+def refusal(market: Market, outcome: Outcome) -> str:
     """Return the text that explains why the ledger refused a row."""
-    rule = f" ({outcome.rule})" * bool(outcome.rule)
+    rule = f" ({label_assets(outcome.rule, market.asset_label)})" * bool(outcome.rule)
     remedies = (text for code, words, text in _REMEDIES if code == outcome.code and words in outcome.rule)
     message = reason_message(outcome.code).rstrip(".")
     if outcome.code == Reason.NOT_ACCREDITED and "no description" in outcome.rule:  # The code has two causes.
@@ -266,7 +267,7 @@ class Sender:
                     self._open[post.by] -= 1
                     done(job, outcome)
                 else:
-                    self._staging.fail(job.row, "", refusal(outcome))
+                    self._staging.fail(job.row, "", refusal(self._market, outcome))
             if not expired:
                 return
             await self._market.client.final_height()

@@ -41,7 +41,7 @@ from p2pledger.primitives.text.prices import read_price
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.importing.customers import Customers
 from p2pledger.services.importing.descriptions import Descriptions, described_key
-from p2pledger.services.importing.market import Market, require_same
+from p2pledger.services.importing.market import END_CUSTOMER_ROLES, Market, require_same
 from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal, salt_of
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 from p2pledger.services.importing.vocabulary import FACE
@@ -142,6 +142,9 @@ class Standing:
                 inviter = market.name(sponsor)
                 self._invited[row.id] = f"{name} has yet to accept the invitation of {inviter}, who can renew it"
         if not account:
+            is_intermediary = any(broker) and not END_CUSTOMER_ROLES.issuperset(roles)
+            if is_intermediary and not public_key and sponsor not in market.own:  # Later imports would act as it.
+                raise BadCell("public_key", "a customer that is neither an investor nor an issuer keeps its own key")
             key = key if public_key else self._key(name)
             account = self._plan_account(row, salt, key.public_key if key else bytes.fromhex(public_key), bool(key))
         registration = RegisterParty(sponsor, account, name, lei, country, numbers)
@@ -281,7 +284,7 @@ class Standing:
         def opened(job: Job, outcome: Outcome) -> None:
             if outcome.code not in (Reason.OK, Reason.ACCOUNT_EXISTS):
                 unopened.add(job.row.id)
-                self._staging.fail(job.row, "", refusal(outcome))
+                self._staging.fail(job.row, "", refusal(self._market, outcome))
 
         await sender.enter(pages_of(self._openings), opened)
         registrations = []
@@ -299,14 +302,16 @@ class Standing:
 
     def _described(self, job: Job, outcome: Outcome) -> None:
         if not outcome.ok:
-            return self._staging.fail(job.row, "", f"it is defined, but not described: {refusal(outcome)}")
+            return self._staging.fail(
+                job.row, "", f"it is defined, but not described: {refusal(self._market, outcome)}"
+            )
         self._market.absent.discard(described_key(job))
         return self._staging.mark(job.row, State.ENTERED)
 
     def _entered(self, job: Job, outcome: Outcome) -> None:
         """Record a row's outcome. ``asset_exists`` counts as present, since a killed run may just have sent it."""
         if outcome.code not in (Reason.OK, Reason.ASSET_EXISTS):
-            return self._staging.fail(job.row, "", refusal(outcome))
+            return self._staging.fail(job.row, "", refusal(self._market, outcome))
         operation = job.operations[-1 if isinstance(job.operations[0], ExecuteDraft) else 0]
         assert isinstance(operation, RegisterParty | Define | SetFaceValue)
         self._market.absent.discard(operation.party if isinstance(operation, RegisterParty) else operation.asset)

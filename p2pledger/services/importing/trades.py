@@ -462,7 +462,7 @@ class Trades:
             elif outcome.code == Reason.IDENTIFIER_USED:  # Another run has sent it since the search.
                 raced.append(job.row)
             else:
-                staging.fail(job.row, "", refusal(outcome))
+                staging.fail(job.row, "", refusal(self._market, outcome))
             sent_count += 1
 
         async def after_page() -> None:
@@ -491,7 +491,9 @@ class Trades:
             elif others_wait:
                 staging.mark(row, State.WAITING)
             else:
-                assets = f"the seller lacks {asset_text(trade.asset)}, or the buyer {asset_text(trade.money)}"
+                assets = (
+                    f"the seller lacks {self._market.asset_label(trade.asset)}, or the buyer {asset_text(trade.money)}"
+                )
                 staging.fail(row, "", f"it was not entered: {assets}")
 
     def _job(self, row: Row) -> Job:

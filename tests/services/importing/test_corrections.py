@@ -148,7 +148,7 @@ def test_a_settled_trade_is_reversed_only_on_request(desk: Desk, monkeypatch, sc
     run(desk, *first).check()
     rows = [trade("1", quantity=7, amount="35.00") + ";amend", first[1] + ";cancel", first[2]]
     assert [each.cause[-14:] for each in run(desk, *rows).problems] == ["give --reverse"] * 2
-    assert f"{BO} must return 10 {BOND}@CCDC, and has 5" in run(desk, rows[0], reverse=True).problems[0].cause
+    assert f"{BO} must return 10 Bond ({BOND}@CCDC), and has 5" in run(desk, rows[0], reverse=True).problems[0].cause
     report = run(desk, *rows, reverse=True)
     assert steps(report) == [("1", "reverse rebook", "done"), ("2", "reverse", "done")]
     assert (report.trades, desk.holdings(BO)) == ({"settled": 2, "pending": 0, "cancelled": 1}, (12, 415))

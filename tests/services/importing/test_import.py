@@ -97,7 +97,7 @@ def test_every_bad_row_is_named_and_nothing_is_sent(desk: Desk) -> None:
     ]
     short = desk.run(trades=[trade("1", quantity=95), trade("2"), trade("3", quantity=1, amount="450.01")])
     assert places(short) == [("trades", 3, "quantity"), ("trades", 4, "amount")]
-    with pytest.raises(InvalidInput, match=f"needs 10 {BOND}@CCDC, and would have 5"):
+    with pytest.raises(InvalidInput, match=rf"needs 10 Bond \({BOND}@CCDC\), and would have 5"):
         short.check()
     assert desk.transactions() == before
 

@@ -109,7 +109,7 @@ def test_a_changed_or_missing_row_is_a_break_until_it_is_corrected(desk):
     for rows in (changed, [sale(1, 2), sale(3)]):
         [problem] = load(desk, WHOLE_DAYS, rows).problems
         assert problem.cause.startswith("break: ")
-        assert f"sold 2 {BOND}@CCDC to {BO} for 2.50" in problem.cause
+        assert f"sold 2 Bond ({BOND}@CCDC) to {BO} for 2.50" in problem.cause
     assert "--reverse" in load(desk, WHOLE_DAYS, changed, correct=True).problems[0].cause
     assert desk.holdings(BO)[0] == 6
     load(desk, WHOLE_DAYS, changed, correct=True, reverse=True).check()

@@ -17,6 +17,7 @@ from tests.services.importing.imports import BOND, TODAY, started
 from tests.services.venues.files import directory_of
 
 SHARE = "XS9900000027"
+LEI = "529900T8BM49AURSDO55"
 INSTRUMENTS = f"""instrument,register,name,currency,CFI,Ticker,issue_size,issue_date,Maturity,governing_law
 {BOND},CSDC,Osier 2049,CNY,DBFTFB,OSI49,1000,2024-01-05,2049-01-05,China
 {SHARE},CSDC,Osier share,CNY,,,,,,
@@ -128,8 +129,9 @@ def test_only_a_column_of_currencies_makes_a_description(tmp_path):
     assert problems(found) == [(1, "currency", "instruments need this column")]
 
 
-def test_a_customers_key_does_not_stand_in_for_a_clerks_firm(cluster, tmp_path):
-    parties = "name,roles,country,broker\nCarla,investor,DE,broker-1\nDario,investor,IT,broker-1\n"
+@pytest.mark.parametrize("roles", ["investor", "investor issuer"])
+def test_a_customers_key_does_not_stand_in_for_a_clerks_firm(cluster, tmp_path, roles):
+    parties = f"name,roles,country,broker,lei\nCarla,{roles},DE,broker-1,{LEI}\nDario,investor,IT,broker-1,\n"
     holdings = f"party,instrument,quantity\nbroker-1/Dario,{SHARE},300\n"
     load(cluster.directory, parties=parties, instruments=INSTRUMENTS + MONEY, holdings=holdings).check()
     home, ledger = directory_of(cluster, tmp_path / "clerk", "broker-1", "Carla"), cluster.ledger()
@@ -141,6 +143,13 @@ def test_a_customers_key_does_not_stand_in_for_a_clerks_firm(cluster, tmp_path):
     )
     assert import_market_sync(path, home, format=Format(own_side=True)).check().approvals
     assert not ledger.drafts("Carla")
+
+
+def test_a_broker_makes_no_key_for_a_customer_that_is_an_intermediary(cluster, tmp_path):
+    home = directory_of(cluster, tmp_path / "broker", "broker-1")
+    report = load(home, parties=f"name,roles,country,broker,lei,sponsor\nLarch,broker,DE,broker-1,{LEI},CSDC\n")
+    assert [each.column for each in report.problems] == ["public_key"]
+    assert not (home / "keys/Larch.json").exists()
 
 
 def test_an_import_warns_of_likely_mistakes(cluster):

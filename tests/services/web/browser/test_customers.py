@@ -133,6 +133,16 @@ def test_commands_name_the_accounts_that_their_reader_may_know(day):
         assert f"Acme shares ({SHARE}@CSD)" in read
 
 
+def test_refusals_name_the_security(day):
+    share = f"Acme shares ({SHARE}@CSD)"
+    refused = day.market.tried("birch", "tx", "transfer", "Birch/Dan", "Birch", f"{SHARE}@CSD", "101")
+    assert f"who:   Birch/Dan lacks 1 {share}\n" in refused.talk
+    forecast = day.market.tried("ben", "instruction", "simulate", "A-2")
+    assert f"who:   Alder/Carla lacks 700 {share}\n" in forecast.talk
+    forecast = day.market.tried("birch", "instruction", "simulate", "B-2")
+    assert (forecast.code, day.faults("birch", forecast.talk)) == (1, [])
+
+
 def test_pages_name_the_accounts_that_their_reader_may_know(day, driver):
     faults, home = [], day.market.home
     with served_apart(home / "csd", "--members-only") as web:
