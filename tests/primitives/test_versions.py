@@ -22,10 +22,8 @@ C_COMPARISON = re.compile(
 ALLOWED = {
     ("engine/node/batches.py", "batch.columns.rules_version > FIRST_RULES"),
     ("lab/sim/run.py", "self.genesis.rules != FIRST_RULES"),  # It selects a checker, and changes no result.
-    # These ask whether an older release can read a store or an answer, and change no block's result.
+    # This asks whether an older release can read a store, and changes no block's result.
     ("engine/storage/writer.py", "self.group_writer.rules_version >= _FIRST_RULES_WITH_FILES"),
-    ("engine/network/queries.py", "rules_version <= _LAST_RULES_OF_OLDER_CLIENTS"),
-    ("engine/network/queries.py", "node.next_rules_version <= _LAST_RULES_OF_OLDER_CLIENTS"),
 }
 """The pool indexes the batches that some version cannot hold. No result depends on that."""
 

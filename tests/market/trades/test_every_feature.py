@@ -12,6 +12,7 @@ NO_TRADES = {
     "programs": "its payments are read as plain trades",
     "payments": "a payment can be the price in a plain trade",
     "netting": "it settles instructions, which are checked as such",
+    "applications": "the ledger cannot know what a payment to or from an application is for",
     "escrow": "one delivery, for which each side needs its own permission",
     "cap_table": "an exercise performs an earlier grant",
     "confidential": "the ledger does not know the owners, so the keeper checks them",

@@ -152,6 +152,11 @@ def in_present_units(books: Books, asset: bytes, day: int, price: Fraction) -> F
 
     A price from the ex-date of a bonus issue on is that of a new unit, also before the conversion.
     """
+    for _, row in books.rows(ActionRow):
+        is_unfinished = not row.ended_ms and row.status is not ActionStatus.WITHDRAWN
+        if is_unfinished and row.terms.kind is ActionKind.REORGANISATION and row.terms.asset == asset:
+            if row.terms.record_day < day:
+                return None  # It is a price of new units, and the register still has old ones.
     for _, row in books.rows(PendingBonus, PendingBonus.prefix(asset)):
         price *= Outturns.of(row.terms, books).ratio if is_ex(row.terms, day) else 1
     for _, row in books.rows(Reorganised, Reorganised.prefix(asset)):
