@@ -21,6 +21,7 @@ from tests.market.twins.routes.hazards import (
     Default,
     Dividend,
     Inheritance,
+    Reorganisation,
     Sanction,
     Suspension,
 )
@@ -47,6 +48,10 @@ class Legitimate(Enum):
     CLOSE_OUT = (
         "A default ends a forward, so the other side gets its gain in money instead of the delivery. A forward needs "
         "no funding, so it also binds a party whose units are frozen or seized."
+    )
+    INCOME_FORGONE = (
+        "A forward delivers units without the income of earlier record dates, so they are worth that much less than "
+        "at an older price. A buyer that fails to take them owes the difference. A seller that fails gains nothing."
     )
     EX_FORWARD = "A forward brings no claim, so it is refused if agreed ex-dividend and due by the record date."
     ENTRY = "Holder rules apply to units that enter a register, also if their owner brings them there to sell them."
@@ -114,6 +119,18 @@ def is_closed_out(route, hazards):
     return route.way == "forward" and any(isinstance(each, Default) for each in hazards)
 
 
+def _forgone_fen(route, hazards):
+    """Return the loss on each unit that a forward's buyer owes because it fails, and income has left the units."""
+    earlier = [each for each in hazards if getattr(each, "record_day", route.settlement_day) < route.settlement_day]
+    if any(isinstance(each, Reorganisation) and each.kind in ("merger", "spin_off") for each in earlier):
+        return 0  # Its outturns have newer prices, which add up to the agreed one.
+    obstacles = [each for each in hazards if each.forbids]
+    if any(isinstance(each, Suspension | Sanction) for each in obstacles):
+        return 0  # Nobody is at fault, so the forward waits.
+    has_buyer_failed = any(each.side == "buyer" for each in obstacles)
+    return has_buyer_failed * sum(isinstance(each, Coupon | Dividend) for each in earlier)
+
+
 def restated_values(sale, hazards, used, *, is_allowed):
     """Return the values as if the seller had delivered on the trade date, or had agreed to no forbidden sale."""
     route, found = sale.route, values(sale)
@@ -130,6 +147,8 @@ def restated_values(sale, hazards, used, *, is_allowed):
         for each in hazards:
             if isinstance(each, Default) and route.way == "forward" and not sale.refusal and not waits:
                 restate(Legitimate.CLOSE_OUT, "buyer", "seller", fen=sale.quantity * (each.price_fen - PRICE_FEN))
+        if route.way == "forward" and not sale.refusal and (loss_fen := _forgone_fen(route, hazards)):
+            restate(Legitimate.INCOME_FORGONE, "seller", "buyer", fen=sale.quantity * loss_fen)
         return found
     if route.way == "subscription":
         restate(Legitimate.NO_SALE, "seller", "issuer", shares=sale.quantity, fen=-sale.quantity * PRICE_FEN)

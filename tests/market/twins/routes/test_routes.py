@@ -69,6 +69,7 @@ NEEDS = {
     Legitimate.NO_CREDIT: (Route("later instruction"), CreditLine("buyer", forbids=True)),
     Legitimate.SETTLEMENT_DATE: (Route("later instruction"), Coupon(2)),
     Legitimate.CLOSE_OUT: (Route("forward"), Default("seller")),
+    Legitimate.INCOME_FORGONE: (Route("forward"), Coupon(2), Freeze("buyer")),
     Legitimate.EX_FORWARD: (Route("forward"), Dividend(3, ex_day=1)),
     Legitimate.ENTRY: (Route(registers=2), Sanction("seller")),
     Legitimate.SUCCESSOR: (Route("forward"), hazards.Reorganisation(3, "merger"), hazards.Suspension()),
