@@ -63,8 +63,11 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
 
 def obstructed(room: Room, payment: Operation, money: bytes) -> list[Operation]:
     """Return a payment out of segregated assets, now and then while nobody may receive its money."""
-    if not room.one_in(3):
-        return [payment]
+    return obstruct(room, payment, money) if room.one_in(3) else [payment]
+
+
+def obstruct(room: Room, payment: Operation, money: bytes) -> list[Operation]:
+    """Return a payment between two changes of the holder rules, so that nobody may receive its money."""
     issuer = room.books.asset(money).issuer
     return [SetHolderRules(issuer, money, required=("unheard of",)), payment, SetHolderRules(issuer, money)]
 

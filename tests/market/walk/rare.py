@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market import (
@@ -53,6 +55,7 @@ from tests.market.walk import cross_ledger as cross_ledger_draws
 from tests.market.walk import offerings as offering_draws
 from tests.market.walk import programs as program_draws
 from tests.market.walk import rscoin as rscoin_draws
+from tests.market.walk.contract_terms import loan
 from tests.market.walk.fails import late_match
 from tests.market.walk.idempotency import KeyedWalker
 from tests.market.walk.keys import book_trade
@@ -132,6 +135,14 @@ def _ended_escrow(room: Room) -> list[Operation]:
         return [escrow.ReturnEscrow(room.escrows[0].id, BOB)]
     made = escrow.OpenEscrow(ALICE, room.salt(), BOND, 1, BOB, after_height=1, expires_ms=room.now_ms + DAY_MS)
     return [made, escrow.ReturnEscrow(made.id, BOB)]
+
+
+def _ended_contract(room: Room) -> list[Operation]:
+    """Agree on a loan, and then end it twice."""
+    if agreed := [row.terms for _, row in room.books.rows(ContractRow)]:
+        return [contracts.EndContract(agreed[0].id)]
+    terms = Terms.read(loan(room, room.today + 1, room.today + 3, "NC"))
+    return [contracts.AgreeContract(ALICE, BOB, room.salt(), terms.encode())]
 
 
 def _other_terms(room: Room) -> list[Operation]:
@@ -292,6 +303,7 @@ _DRAWS: dict[str, Draw] = {
     "reason conditions_unmet": _kinds(escrow.FulfilEscrow),
     "reason action_closed": _kinds(actions.WithdrawAction),
     "reason unknown_contract": lambda room: [contracts.EndContract(bytes(32))],
+    "reason contract_ended": _ended_contract,
     "reason above_attestation": _kinds(tx.Issue, money.Attest),
     "reason above_issue_size": _kinds(tx.Issue),
     "reason cap_without_cover": _kinds(netting.JoinMarket),

@@ -10,7 +10,7 @@ from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.rscoin import EndRscoin, ExpelMintette, IssueRscoin, OpenRscoinPeriod, RedeemRscoin
 from tests.market.market_world import BASE_CASH, account, key
-from tests.market.walk.obligations import may_hold, obstructed
+from tests.market.walk.obligations import may_hold, obstruct, obstructed
 
 BANK = account("pboc")
 ROWS = (MintetteRow, NoteEntry, RedeemedNote)
@@ -47,6 +47,20 @@ def opening(room, row, cover=0, *, takes_all=False):
     return OpenRscoinPeriod(BANK, BASE_CASH, period, mintettes, (root,), entries, total + cover, cover)
 
 
+def held_redemption(room):
+    """Issue notes, and redeem one while nobody may receive its money."""
+    issue = IssueRscoin(account("icbc"), BASE_CASH, 10, _OWNER)
+    first = opening(room, Scheme(BASE_CASH, BANK))
+    redemption = _redemption(first.period, _HOLDERS.index("icbc"))
+    return [first, issue, *obstruct(room, redemption, BASE_CASH)]
+
+
+def _redemption(period, at):
+    notes = _claims(period)
+    path, note = tuple(core.merkle_proof([each.encode() for each in notes], at)), notes[at]
+    return RedeemRscoin(note.account, BASE_CASH, note.amount, note.id, note.owner, at, path)
+
+
 def _ending(room, row):
     """Redeem the whole reserve, and end the scheme."""
     last = opening(room, row, takes_all=True)
@@ -68,9 +82,7 @@ def draw(room, kind, *, may_obstruct=True):
         source = source if source in map(account, _HOLDERS) else account("icbc")
         drawn.append(IssueRscoin(source, BASE_CASH, room.amount(free // 50), _OWNER))
     if kind is RedeemRscoin:
-        notes, at = _claims(period), room.pick(range(len(_HOLDERS)))
-        path, note = tuple(core.merkle_proof([each.encode() for each in notes], at)), notes[at]
-        redemption = RedeemRscoin(note.account, BASE_CASH, note.amount, note.id, note.owner, at, path)
+        redemption = _redemption(period, room.pick(range(len(_HOLDERS))))
         drawn += obstructed(room, redemption, BASE_CASH) if may_obstruct else [redemption]
     if kind is ExpelMintette:
         cheat = _mintette(period, room.pick(range(4)))

@@ -12,6 +12,8 @@ from p2pledger.primitives.market.cap_table import (
     EndRecord,
     ExerciseOptions,
     GrantOptions,
+    LeavingReason,
+    RecordKind,
     RecordLeaver,
     SetShareClass,
     VestRecord,
@@ -65,6 +67,13 @@ def walk_with_records(seed):
 
     with cached_rows():
         send(SetShareClass(SHARE, "A class", "S"))
+        # Whatever is drawn later, one record is ended, one expires, and a leaver's window ends with vested options.
+        warrant = AddRecord(account("issuer"), "W-1", RecordKind.WARRANT, account("bob"), SHARE, 480)
+        send(warrant, replace(warrant, label="W-2", expiry_day=room.today + 1))
+        send(EndRecord(warrant.company, warrant.label))
+        send(GrantOptions(SHARE, "EC-1", account("alice"), 480, 10**6, CASH, start_day=room.today - 100, months=8))
+        send(RecordLeaver(SHARE, "EC-1", LeavingReason.ANY, room.today + 1, with_holder=True))
+        walker.send([], room.now_ms + 2 * DAY_MS)
         merger = terms_of(Kind.MERGER, outturn(CASH, "0.01"))
         for terms in (MANDATORY["split"], MANDATORY["reverse_split"], merger):
             send(replace(terms, salt=room.salt(), record_day=room.today + 11))

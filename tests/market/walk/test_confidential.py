@@ -5,6 +5,7 @@ import pytest
 from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS, EnterPool, PayPoolIncome, TransferNotes
 from p2pledger.primitives.market.rscoin import RedeemRscoin
 from tests.market.walk.room import KINDS, SeededDice
+from tests.market.walk.rscoin import held_redemption
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
 
@@ -24,6 +25,7 @@ def test_the_walk_keeps_the_books_of_pools():
 @pytest.mark.slow
 def test_the_walk_keeps_the_books_of_held_money():
     walker = Walker.on("pos", SeededDice.of(2), Tally())
+    walker.send([walker.room.transaction(held_redemption(walker.room))], walker.room.now_ms)
     for step in range(45):
         walker.fill(((EnterPool, RedeemRscoin), (PayPoolIncome, RedeemRscoin), KINDS)[step % 3])
         if step % 9 == 8:

@@ -27,6 +27,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Report, SetValidators
 from p2pledger.primitives.schema.forms import Operation
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
+from tests.market.trading import dvp, instruct
 from tests.market.walk import stage as stages
 from tests.market.walk.room import KINDS, Room, SeededDice
 from tests.market.walk.ways import spots
@@ -125,6 +126,10 @@ def walk(directory: Path, seed: int, transactions: int) -> Walked:
                 disk.records.clear()
                 follower.advance()
 
+        # Few random instructions state a place of trade.
+        side = instruct("alice", dvp(), "bob", trade_day=room.today, settle_day=room.today + 1, salted=room.salt())
+        network.submit(WATCHED, room.transaction([replace(side, otc=True, own_reference="OTC")])[0])
+        trade(4, WATCHED)
         for _ in range(transactions):
             network.cut = APART
             trade(4 + dice.below(4), WATCHED, 1)
