@@ -13,9 +13,12 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from p2pledger.engine.consensus.engine import Broadcast
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS
 from p2pledger.lab.sim.byzantine import villains_of
@@ -24,6 +27,7 @@ from p2pledger.lab.sim.market import Market, Order
 from p2pledger.lab.sim.run import Run, run_scenario, run_seed
 from p2pledger.lab.sim.scenario import FAULTS, Fault, Scenario
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.errors import InvalidInput
 from tests.lab.sim.scenarios import blackouts, calm, split
 from tests.sizes import sized
@@ -211,17 +215,50 @@ congestion_window = true
 """
 
 
+def answer_peers_that_are_level(patch: pytest.MonkeyPatch, *, is_same_epoch: bool) -> None:
+    """Where an answer takes longer than the pause between two, nodes then help each other for ever."""
+    is_newest = Simplex._is_newest
+
+    def faulty(engine: Simplex, certificate: Certificate) -> bool:
+        return is_newest(engine, certificate) and (certificate.epoch == engine._epoch) != is_same_epoch
+
+    patch.setattr(Simplex, "_is_newest", faulty)
+
+
+def withhold_proposals_without_a_vote(patch: pytest.MonkeyPatch) -> None:
+    """A node that alone has seen the proposal of a leader that is gone then wants to leave its view for ever."""
+    resend = Simplex._resend
+
+    def faulty(engine: Simplex) -> None:
+        held, start = engine._rounds.get(engine._view), len(engine._out)
+        resend(engine)
+        if held and held.proposal and VoteKind.NOTARISE not in held.own:
+            engine._out[start:] = [each for each in engine._out[start:] if each != Broadcast(held.proposal)]
+
+    patch.setattr(Simplex, "_resend", faulty)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 3, 16])
-def test_a_network_around_the_world_settles_and_comes_to_rest(seed: int) -> None:
-    """None of these once rested. Where an answer takes longer than the pause between two helps, two nodes helped each
-    other for ever, within an epoch (3) and at the beginning of one (16); and a node that alone had seen the proposal of
-    a leader that was gone wanted to leave its view for ever (1).
-    """
+@pytest.mark.parametrize(
+    ("seed", "undo_fix"),
+    [
+        pytest.param(5, partial(answer_peers_that_are_level, is_same_epoch=True), id="help within an epoch"),
+        pytest.param(11, partial(answer_peers_that_are_level, is_same_epoch=False), id="help at an epoch's start"),
+        pytest.param(8, withhold_proposals_without_a_vote, id="a proposal that one node has seen"),
+    ],
+)
+def test_a_network_around_the_world_settles_and_comes_to_rest(
+    seed: int, undo_fix: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without its fix, each run never rests. That proves that the seed still reaches its situation."""
+    monkeypatch.setattr("p2pledger.lab.sim.run._MOST_EVENTS", 12_000)
     outcome = run_seed(seed, topology=Topology.parse(FAR_APART))
     assert not outcome.violations
     assert outcome.final_height > 3
-    assert seed != 1 or outcome == run_seed(seed, topology=Topology.parse(FAR_APART)), "the same, to the last frame"
+    assert seed != 5 or outcome == run_seed(seed, topology=Topology.parse(FAR_APART)), "the same, to the last frame"
+    undo_fix(monkeypatch)
+    checkers = {each.checker for each in run_seed(seed, topology=Topology.parse(FAR_APART)).violations}
+    assert "livelock" in checkers, "the seed no longer reaches its situation: choose another"
 
 
 def test_a_manifest_beyond_what_the_engine_assumes_is_refused() -> None:
