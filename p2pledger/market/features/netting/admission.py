@@ -10,6 +10,7 @@ Only the principal legs enter a cycle. The charges are paid or owed after its pa
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -152,9 +153,16 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
 def novate_in(cycle: Cycle, trade: Trade, failing: Collection[bytes]) -> dict[bytes, Trade]:
     """Novate a trade of a cycle to the central counterparty at today's prices. Return each account's side, or {}."""
     books, place, market = cycle.books, cycle.place, cycle.market
-    return novate_within_caps(
-        books, place, market, trade, Prices.at(books, place, market), failing, cycle.return_surplus
-    )
+    prices = Prices.at(books, place, market)
+    return novate_within_caps(books, place, market, trade, prices, failing, partial(_settle_during_close, cycle))
+
+
+def _settle_during_close(cycle: Cycle, side: Trade) -> None:
+    """Settle a side gross, or raise Refused. Its charges wait for the pay-out, as its account's net comes first."""
+    row = require_instruction(cycle.books, side.identifier)
+    cycle.return_surplus(side)
+    settle_instruction(cycle.books, cycle.place, side.identifier, row, 0, pays_added_charges=False)
+    cycle.defer_charges(side.identifier, row.added_charges)
 
 
 def _settles_committed(cycle: Cycle, trade: Trade) -> bool:

@@ -313,7 +313,7 @@ def finish_pay_outs(books: Books, place: BlockContext, budget: int) -> bool:
 
 
 def _collect_charges(cycle: Cycle) -> None:
-    """Pay or owe the next deferred charges of a market that nets cash alone."""
+    """Pay or owe the next deferred charges, and close the cycle when none is left."""
     for key, row in list(islice(cycle.deferred_charges(), cycle.budget)):
         account, identifier = key[17:49], key[49:]
         cycle.books.put(DeferredCharges, key, None)
@@ -334,7 +334,7 @@ def _confirm(cycle: Cycle) -> None:
     entries = islice(books.rows(Entry, Entry.prefix(cycle.id), cycle.row.cursor or None), cycle.budget)
     page = next((list(run) for _, run in groupby(entries, lambda found: found[1].is_removed)), [])
     if not page:
-        _end(cycle)
+        _collect_charges(cycle)
         return
     for key, entry in page:
         identifier = key[29:61]

@@ -191,7 +191,8 @@ class Brings(PartRow):
 class DeferredCharges(PartRow):
     """The charges that an account pays or receives in a settled trade, when the cycle has paid out its cash.
 
-    The key is the market, the account and the instruction. Only markets that net cash alone have such rows.
+    The key is the market, the account and the instruction. Where both legs are netted, only a side that has settled
+    gross during the close has such rows.
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -380,8 +381,9 @@ class Cycle:
         """Return what was paid in for a trade that has left the nets. Units that may be committed to others stay."""
         for leg in trade.principal:
             asset, account, net = leg.asset, leg.giver, self.net(leg.asset + leg.giver)
-            amount = min(leg.amount, net.paid_in + min(0, net.net))
-            if amount > 0 and not any(self.books.rows(CommitmentRow, CommitmentRow.prefix(account, asset))):
+            has_commitments = any(self.books.rows(CommitmentRow, CommitmentRow.prefix(account, asset)))
+            kept = net.gives - net.removed_gives if has_commitments else max(0, -net.net)
+            if (amount := min(leg.amount, net.paid_in - kept)) > 0:
                 route = account, self.spot, account, FREE_SPOT
                 move(self.books, self.place, Movement(asset, *route, amount, Cause.RETURN, 0, self.purpose))
                 self.put_net(asset + account, replace(net, paid_in=net.paid_in - amount))

@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Annotated, ClassVar, Final
 
@@ -184,6 +185,10 @@ def note_assets(books: Books, key: bytes) -> None:
         books.put(Guarantee, key, replace(row, assets=assets))
 
 
+def _settle_gross(books: Books, place: BlockContext, side: Trade) -> None:
+    settle_instruction(books, place, side.identifier, require_instruction(books, side.identifier), 0)
+
+
 def novate_within_caps(
     books: Books,
     place: BlockContext,
@@ -191,12 +196,12 @@ def novate_within_caps(
     trade: Trade,
     prices: Prices,
     failing: Collection[bytes],
-    before_settling: Callable[[Trade], None] = lambda side: None,
+    settle: Callable[[Trade], None] | None = None,
 ) -> dict[bytes, Trade]:
     """Novate a guaranteed trade, and return the open sides by account; or change nothing and return {}.
 
-    ``failing`` has the members that cause the novation. ``before_settling`` frees the units of a side that must settle
-    at once.
+    ``failing`` has the members that cause the novation. A closing cycle gives its own way to ``settle`` a side at
+    once.
 
     Without a published price, a venue's trade counts at its own price. Two members could agree on any price, so their
     own trade is then not guaranteed.
@@ -231,7 +236,7 @@ def novate_within_caps(
     collect_added_charges(books, place, trade.identifier)
     for account, side in list(sides.items()):
         link_piece(books, side.identifier, trade.identifier)
-        if account in excesses and _settles_at_once(books, place, side, before_settling):
+        if account in excesses and _settles_at_once(books, side, settle or partial(_settle_gross, books, place)):
             del sides[account], excesses[account]
             continue
         set_cost(books, market, account, side.identifier, costs.get(account, 0))
@@ -242,11 +247,10 @@ def novate_within_caps(
     return sides
 
 
-def _settles_at_once(books: Books, place: BlockContext, side: Trade, prepare: Callable[[Trade], None]) -> bool:
+def _settles_at_once(books: Books, side: Trade, settle: Callable[[Trade], None]) -> bool:
     mark = books.savepoint()
     try:
-        prepare(side)
-        settle_instruction(books, place, side.identifier, require_instruction(books, side.identifier), 0)
+        settle(side)
     except Refused:
         books.roll_back_to(mark)
         return False

@@ -78,9 +78,12 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     cycle.cost += 2 * len(entry.legs)
     sides = novate_in(cycle, trade, [account])
     if sides and all(enter(cycle, side) for side in sides.values()):
-        for position, amount in effect_of(entry.legs).items():
-            if amount > 0 and position[16:] not in sides:  # Its side has settled outside the cycle.
-                cycle.set_short(position, True)
+        for leg in entry.legs:
+            # A side that has settled outside the cycle leaves a gap in its own net, or in the central counterparty's.
+            if leg.taker not in sides:
+                cycle.set_short(leg.asset + leg.taker, True)
+            elif leg.giver not in sides:
+                cycle.set_short(leg.asset + cycle.market.central_counterparty, True)
         return rank_of(sides[account].identifier, sides[account].row)
     books.roll_back_to(mark)  # A cap forbids the novation, or the central counterparty may not hold the asset.
     cycle.row = before

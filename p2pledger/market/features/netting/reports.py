@@ -35,9 +35,9 @@ def exposure(read: Reading) -> Iterator[Receivable]:
                 for leg in entry.legs:
                     if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
                         yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
-            for leg in _deferred_charges(Cycle(read.books, read.place, market), read.subjects):
-                if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
-                    yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
+        for leg in _deferred_charges(Cycle(read.books, read.place, market), read.subjects):
+            if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
+                yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
 
 
 def _deferred_charges(cycle: Cycle, accounts: Set[bytes]) -> Iterator[LegRow]:

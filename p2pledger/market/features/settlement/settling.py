@@ -369,7 +369,13 @@ def _require_opened(place: BlockContext, calendar: str, settle_from_ms: int) -> 
 
 
 def settle_instruction(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    operation: int,
+    *,
+    pays_added_charges: bool = True,
 ) -> None:
     """Settle an instruction and write its row, locking it first if necessary.
 
@@ -386,7 +392,10 @@ def settle_instruction(
         _require_opened(place, row.calendar, calendar.opening_ms(day))
         row, legs = lock_instruction(books, place, identifier, row, operation)
     _move_legs(books, place, identifier, legs, Cause.SETTLEMENT, operation)
-    mark_settled(books, place, identifier, row, legs)
+    if pays_added_charges:
+        mark_settled(books, place, identifier, row, legs)
+    else:
+        mark_final(books, place, identifier, row, legs)
 
 
 def mark_settled(
