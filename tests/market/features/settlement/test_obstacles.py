@@ -323,6 +323,40 @@ def test_a_pause_ends_at_the_cut_off():
     assert world.free("bob", BOND) == 1_022
 
 
+def test_the_last_block_settles_a_trade_whose_pause_has_just_ended():
+    world = opened()
+    old = with_many_parts(world, 20)
+    for time_ms, units in ((CUT_OFF_MS - 3_000, 1), (CUT_OFF_MS - 2_000, 1), (CUT_OFF_MS, 978)):
+        run(world, time_ms - 1)
+        world.do(Issue(BOND, DAVE, units), "issuer", at_ms=time_ms)
+    assert settled(world, old, until_ms=at(TODAY, 17)) == [True]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_chain_of_paused_trades_settles_at_the_cut_off(order):
+    world = opened()
+    consents = [AllowPartial(each, True) for each in (BOB, CAROL, DAVE)]
+    world.do([*consents, Issue(CASH, DAVE, 10_000)], "bob", "carol", "dave", "icbc")
+    links = [trade(world, *sides, 1_000, 10_000) for sides in [("carol", "dave"), ("dave", "bob")][::order]]
+    for time_ms in [*(world.now_ms + 30_000 * step for step in range(1, 21)), CUT_OFF_MS - 3_000]:
+        run(world, time_ms - 1)
+        world.do(Issue(BOND, CAROL, 1), "issuer", at_ms=time_ms)
+    run(world, CUT_OFF_MS - 1_001)
+    world.do([Issue(BOND, CAROL, 979), Issue(BOND, DAVE, 1)], "issuer", at_ms=CUT_OFF_MS - 1_000)
+    assert settled(world, *links, until_ms=at(TODAY, 17)) == [True, True]
+
+
+def test_opposite_trades_come_to_rest_at_the_cut_off():
+    world = opened()
+    world.do([AllowPartial(DAVE, True), AllowPartial(CAROL, True)], "dave", "carol")
+    pair = [(a, b, [leg(a, b, BOND, 10**9)], "TARGET") for a, b in (("dave", "carol"), ("carol", "dave"))]
+    trades = agreed(world, pair)
+    run(world, CUT_OFF_MS - 5_000)
+    world.do(Issue(BOND, DAVE, 1), "issuer")
+    assert settled(world, *trades, until_ms=at(TODAY, 17)) == [False, False]
+    assert all(16 < parts_of(world, each) <= 20 for each in trades)
+
+
 def test_opposite_trades_pass_one_unit_ever_more_slowly():
     world = opened()
     world.do([AllowPartial(DAVE, True), AllowPartial(CAROL, True), Issue(BOND, DAVE, 1)], "dave", "carol", "issuer")

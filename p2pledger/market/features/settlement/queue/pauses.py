@@ -2,7 +2,8 @@
 
 Two opposite trades that allow parts could pass one unit back and forth until both are settled. So after its 16th part
 a trade pauses for a second, and after each further part for a second longer. Such a pair then makes about a thousand
-parts in 20 business days. A pause ends at the cut-off at the latest, so the day's penalty is on the true remainder.
+parts in 20 business days. A pause ends at the cut-off at the latest. After a part at the cut-off, no time is left for
+another pause, so only units for the whole rest wake the trade.
 
 A paused trade is listed as a stopped delivery (``stopped.py``) without a time of attempt. The core then leaves any
 settlement that takes its units to Python, where a trade with a worse rank waits for the end of the pause.
@@ -21,11 +22,18 @@ from p2pledger.market.features.settlement.fails.settings import open_day
 from p2pledger.market.features.settlement.queue.listing import (
     clear_entries,
     deliveries_of,
+    free_units_needed,
     list_stopped_deliveries,
     rank_in,
     wait_on,
 )
-from p2pledger.market.features.settlement.queue.rows import PAUSED, QueuedTrade, StoppedDelivery, queued_trade
+from p2pledger.market.features.settlement.queue.rows import (
+    PAUSED,
+    QueuedTrade,
+    StoppedDelivery,
+    free_units,
+    queued_trade,
+)
 from p2pledger.market.features.settlement.queue.stopped import debited_holdings, is_short_for_stopped
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.holdings.pacing import PAGE_ROWS
@@ -45,11 +53,23 @@ def pause_after_part(books: Books, place: BlockContext, identifier: bytes) -> No
     if (day := open_day(calendar, now.time_ms)) is None:
         return
     cut_off_ms = calendar.cut_off_ms(day)
+    if now.time_ms >= cut_off_ms and _wait_for_whole_rest(books, now, identifier, row):
+        return
     end_ms = min(now.time_ms + steps * PAUSE_STEP_MS, cut_off_ms)
     clear_entries(books, identifier, max(end_ms, now.time_ms + 1))
     wait_on(books, now, identifier, row, dict.fromkeys(deliveries_of(legs_of(books, identifier)), 0))
     if now.time_ms < cut_off_ms:
         list_stopped_deliveries(books, identifier, PAUSED)
+
+
+def _wait_for_whole_rest(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Have a trade tried again as soon as its first short holding covers all of it. Return False if none is short."""
+    for holding, needed in free_units_needed(books, identifier, row).items():
+        if free_units(books, holding) < needed:
+            clear_entries(books, identifier, place.time_ms)
+            wait_on(books, place, identifier, row, {holding: needed})
+            return True
+    return False
 
 
 def overtaken_pauses(
