@@ -20,6 +20,9 @@ ALREADY_BOOKED_HINT: Final = (
     "If it is in a draft, sign or decline that draft. If it is a side, the new draft's author imports its file again, "
     "or enters its own side. If it is entered, nothing is left to do. Declare a further deal with --separate"
 )
+NEEDED_EARLIER: Final = "earlier trades need the units; their deliverer must agree"
+"""The rule that a refused lock names."""
+NEEDED_EARLIER_HINT: Final = "Ask the deliverer to lock the trade, or to sign your lock: name it with --agreed-by"
 MAX_RULE_BYTES: Final = 64
 """The maximum length in UTF-8 bytes of the name of the refusing rule, which is stored with a receipt."""
 

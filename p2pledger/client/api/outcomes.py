@@ -12,7 +12,14 @@ from p2pledger.primitives.chain.transactions import Open, Operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import opened_account_id
-from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, WHOLE_TRANSACTION, Reason, reason_message
+from p2pledger.primitives.reasons import (
+    ALREADY_BOOKED_HINT,
+    NEEDED_EARLIER,
+    NEEDED_EARLIER_HINT,
+    WHOLE_TRANSACTION,
+    Reason,
+    reason_message,
+)
 from p2pledger.primitives.text.display import html_table
 
 __all__ = ["Outcome", "Refused", "outcomes_of"]
@@ -35,6 +42,8 @@ class Refused(P2PLedgerError):
         )
         if reason is Reason.ALREADY_BOOKED:
             hint = ". ".join(filter(None, (ALREADY_BOOKED_HINT, hint)))
+        elif outcome.rule == NEEDED_EARLIER:
+            hint = ". ".join(filter(None, (NEEDED_EARLIER_HINT, hint)))
         super().__init__(
             reason_message(outcome.code).rstrip("."),
             where="" if outcome.operation == WHOLE_TRANSACTION else f"operation {outcome.operation + 1}",

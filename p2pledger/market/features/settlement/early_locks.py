@@ -20,18 +20,18 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
+from p2pledger.market.features.settlement.obstacles import ObstacleKind, holders_of, obstacle_of
 from p2pledger.market.features.settlement.queue.listing import free_units_needed
 from p2pledger.market.features.settlement.queue.rows import WaitByRank
-from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, require_instruction
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import LockInstruction
-from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason
 
 MAX_STEPS: Final = 2_048
 """The most instructions that one lock reads. An earlier trade takes a further step for each eight legs."""
 _LEGS_PER_STEP: Final = 8
-NEEDED_EARLIER: Final = "earlier trades need the units; their deliverer must agree"
 
 
 def require_earlier_trades_covered(
@@ -58,8 +58,21 @@ def _earlier_deliveries(books: Books, place: BlockContext, holdings: Sequence[by
         _charge(place, cost * SEARCH_STEP_WORK)
         if is_earlier:
             seen.add(identifier)
-            owed.update(free_units_needed(books, identifier, row))
+            owed.update(_expected_deliveries(books, identifier, row))
     return owed
+
+
+def _expected_deliveries(books: Books, identifier: bytes, row: InstructionRow) -> Mapping[bytes, int]:
+    """Return a trade's needs, unless a rule stops it. A deliverer that holds the trade needs nothing for it.
+
+    Such a trade could bar the lock for as long as it stays open.
+    """
+    obstacle = obstacle_of(books, identifier)
+    if obstacle is not None and obstacle.cause is ObstacleKind.RULE and obstacle.reason is IsoReason.NARR:
+        return {}
+    holders = {signer_of(books, account) for account in holders_of(books, identifier)} if row.holds else set()
+    needed = free_units_needed(books, identifier, row)
+    return {holding: units for holding, units in needed.items() if signer_of(books, holding[16:]) not in holders}
 
 
 def _charge(place: BlockContext, work: int) -> None:

@@ -4,13 +4,14 @@ import pytest
 
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.settlement import early_locks
-from p2pledger.market.features.settlement.early_locks import NEEDED_EARLIER
 from p2pledger.market.features.settlement.settling import LockInstructionRule
 from p2pledger.primitives.market.fails import SetPriority
-from p2pledger.primitives.market.instructions import LockInstruction
-from p2pledger.primitives.reasons import Reason
-from tests.market.features.settlement.fails import ALICE, CAROL
+from p2pledger.primitives.market.instructions import Affirm, LockInstruction, SetHold
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason
+from tests.market.features.settlement.fails import ALICE, BOB, CAROL, run
 from tests.market.features.settlement.queued import many, opened, settled, trade
+from tests.market.market_world import account
 from tests.market.trading import TODAY, at, dvp, instruct, lock, state
 
 
@@ -45,6 +46,23 @@ def test_a_lock_that_leaves_no_earlier_trade_short_needs_no_agreement(first, fir
 def test_locked_and_unmatched_trades_need_no_free_units():
     world, earlier, later = two_sales(500)
     world.do([lock(earlier, "bob"), instruct("bob", dvp(quantity=900), "alice", calendar="TARGET")], "bob")
+    world.do(lock(later, "carol"), "carol")
+
+
+def test_only_the_deliverers_own_hold_frees_the_units_of_an_earlier_trade():
+    world, earlier, later = two_sales()
+    world.do(SetHold(earlier, BOB, True), "bob")
+    world.refuse("not_permitted", lock(later, "carol"), "carol", rule=NEEDED_EARLIER)
+    world.do(SetHold(earlier, ALICE, True), "alice")
+    world.do(lock(later, "carol"), "carol")
+
+
+def test_an_earlier_trade_that_a_rule_stops_bars_no_lock():
+    world, _, later = two_sales()
+    world.do(
+        SetPermission(account("operator"), "ban", Effect.DENY, RoleNumber.ANYBODY, BOB, (Affirm.code,)), "operator"
+    )
+    run(world, at(TODAY + 1, 15))
     world.do(lock(later, "carol"), "carol")
 
 
