@@ -123,7 +123,7 @@ def lacks_text(line: ShortLine, labels: Mapping[bytes, str] | None = None) -> st
 def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
     """Explain a refusal: its reason, the shortfalls in ``lacks``, the rule, and the next step."""
     from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
-    from p2pledger.primitives.reasons import Reason, reason_message
+    from p2pledger.primitives.reasons import NEEDED_EARLIER, NEEDED_EARLIER_HINT, Reason, reason_message
 
     say(reason_message(code))
     for each in lacks:
@@ -138,6 +138,8 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
     hint = AFTER_REFUSAL.get(Reason(code).title, otherwise)
     if code == Reason.IDENTIFIER_USED:
         hint = AFTER_USED_IDENTIFIER.get(operation.replace("-", "_"), hint)
+    elif rule == NEEDED_EARLIER:
+        hint = NEEDED_EARLIER_HINT
     say(f"  next:  {hint}")
 
 

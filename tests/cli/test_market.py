@@ -6,10 +6,11 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli.layout import AFTER_REFUSAL
+from p2pledger.cli.output import say_refusal
 from p2pledger.cli.trading.market import operation_command
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
-from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason
 from p2pledger.primitives.schema.forms import operation_name
 from tests.cli.commands import Command
 
@@ -273,6 +274,11 @@ def test_a_block_shows_what_was_done_in_it(p2pledger: Command, place: tuple[str,
     ).values  # fmt: skip
     [row] = p2pledger("block", "show", sent["height"], "--json", *place).values["operations"]
     assert (row["what"], row["from"], row["asset"], row["amount"]) == ("place offer", "broker-3", SHARE, "2")
+
+
+def test_a_refused_early_lock_names_the_option_for_the_agreement(capsys: pytest.CaptureFixture[str]) -> None:
+    say_refusal(Reason.NOT_PERMITTED, NEEDED_EARLIER, "lock_instruction")
+    assert "--agreed-by" in "".join(capsys.readouterr())
 
 
 def test_what_to_do_next_is_said_of_reasons_that_there_are() -> None:
