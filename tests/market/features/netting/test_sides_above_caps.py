@@ -2,11 +2,13 @@
 
 import pytest
 
+from p2pledger.market.conditions.holders import holder_count
 from p2pledger.market.features.netting.cycles import Phase
 from p2pledger.market.features.netting.novation import side_id
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.instructions import SetHold
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.responses.netting import CycleNets
 from tests.market.credit_world import ALICE, BOB, SSE
 from tests.market.features.netting.house import (
@@ -103,6 +105,21 @@ def test_a_later_commitment_of_other_units_does_not_end_her_guarantee(budget):
     run(world)
     audited(world)
     assert (is_settled(world, side), world.free("alice", CASH)) == (True, 1_000)
+
+
+@BUDGETS
+@CAUSES
+@pytest.mark.parametrize("spare", [0, 1, 2])
+def test_a_limit_on_holders_is_kept(budget, is_held, spare):
+    """The court and Alice hold the bond, and she keeps one. The central counterparty and Bob would be new holders."""
+    world = market(budget, alice={BOND: 11})
+    world.do(SetHolderRules(account("csdc"), BOND, most_holders=2 + spare), "csdc")
+    sell_to_bob(world, is_held)
+    run(world)
+    count = holder_count(world.books, BOND)
+    places_needed = 1 if is_held else 2  # A side on hold does not enter the cycle.
+    expected = (3, 0, 1_000) if spare >= places_needed else (2, 0, 0)
+    assert (count.amount, count.promised, world.free("alice", CASH)) == expected
 
 
 def test_her_paid_in_units_stay_with_her_older_sale():
