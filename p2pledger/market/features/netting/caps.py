@@ -7,20 +7,18 @@ from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
 from p2pledger.market.features.netting.admission import deliver_on_credit, has_room, may_use_credit, try_delivery
 from p2pledger.market.features.netting.cycles import Cycle
 from p2pledger.market.features.netting.novation import Trade
-from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
 from p2pledger.market.features.settlement.obstacles import OVER_CAP, CapRefused, short_leg_of
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.queue.rows import WaitForRoom
+from p2pledger.market.features.settlement.queue.waking import as_of_pass
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.features.settlement.settling import attempt_gross
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import advance_pass, pass_of, request_urgent_pass
-from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 
 
@@ -59,10 +57,8 @@ def requeue_capped_page(books: Books, place: BlockContext, reference: bytes) -> 
         return 1
 
     def visit(_: bytes, entry: WaitForRoom) -> int:
-        row, now = require_instruction(books, entry.instruction), place
-        calendar, cut_off_ms = require_calendar(books, row.calendar), under_way.cut_off_ms
-        if cut_off_ms and cut_off_ms == calendar.cut_off_ms(calendar.day_of(cut_off_ms)):
-            now = replace(place, time_ms=as_of_cut_off(books, place, row.calendar, cut_off_ms).as_of_ms)
+        row = require_instruction(books, entry.instruction)
+        now = as_of_pass(books, place, row.calendar, under_way)
         trade, market = Trade(entry.instruction, row, legs_of(books, entry.instruction)), market_of(books, row.calendar)
         if market is not None and has_room(Cycle(books, now, market), trade):
             enqueue(books, now, entry.instruction, row)

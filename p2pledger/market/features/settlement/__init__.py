@@ -9,6 +9,7 @@ agreement.py  the steps that both share: participants, the match and the end
 settling.py   lock and settlement
 early_locks.py  keeps a lock from taking the units of earlier trades
 obstacles.py  why a trade's last attempt failed, and whose obstacle that is
+barred_sides.py  the side that lacks a permission or eligibility
 failing.py    records a failed attempt
 queue/        failing trades wait on what they lack
 fails/        parts, penalties and outages

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.features.settlement.barred_sides import barred_side
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.obstacles import (
     CapRefused,
@@ -35,10 +36,10 @@ def record_failure(
     ``removal`` is given for a gross retry of a trade that its last cycle has removed. The side that the cycle named
     then answers for any shortfall, since the other side had to fund only its net.
     """
-    obstacle = _find_obstacle(books, identifier, row, refusal)
+    obstacle = _find_obstacle(books, place, identifier, row, refusal)
     if isinstance(refusal, CycleRefused):
         removal = obstacle
-    elif removal is not None and removal.owner and obstacle.owner:
+    elif removal is not None and removal.owner and obstacle.is_shortfall:
         obstacle = replace(removal, leg=obstacle.leg)
     review_ms = enqueue_fail(books, place, identifier, row, obstacle)
     if row.is_agreed:
@@ -49,11 +50,16 @@ def record_failure(
     return replace(row, reason=obstacle.reason, rule=obstacle.rule)
 
 
-def _find_obstacle(books: Books, identifier: bytes, row: InstructionRow, refusal: Refused) -> Obstacle:
+def _find_obstacle(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+) -> Obstacle:
     reason = iso_reason_of(refusal, is_locked=row.is_locked)
     number = None if row.is_locked else unfunded_leg_of(refusal)
+    if number is None and row.holds:
+        return Obstacle(ObstacleKind.HOLD, reason, refusal.rule)
     if number is None:
-        return Obstacle(ObstacleKind.HOLD if row.holds else ObstacleKind.RULE, reason, refusal.rule)
+        owner = b"" if row.is_locked else barred_side(books, place, row, legs_of(books, identifier), refusal)
+        return Obstacle(ObstacleKind.RULE, reason, refusal.rule, owner=owner)
     if short_leg_of(refusal) is None:
         return Obstacle(ObstacleKind.FROZEN, reason, refusal.rule, number)
     cause = ObstacleKind.CAP if isinstance(refusal, CapRefused) else ObstacleKind.UNITS

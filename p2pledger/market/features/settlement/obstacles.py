@@ -5,7 +5,8 @@
     UNITS   a deliverer with too few units that it may use       that deliverer   a credit
     CAP     a payer with neither room for a net debit nor money  that payer       a credit, or more room
     FROZEN  units that a regulatory order holds                  nobody           a credit, or the order's end
-    RULE    anything else, such as a permission or holder rule   nobody           a change of the rules
+    RULE    a permission or claim that one side lacks            that side        a change of the rules
+            anything else, such as a limit on holders            nobody           a change of the rules
 
 ``failing.py`` writes the record. The queue (``queue/listing.py``), the penalties (``fails/penalties.py``) and the views
 read it, so they cannot disagree about the cause.
@@ -72,7 +73,11 @@ class Obstacle(PartRow):
     leg: int = 0
     """The leg whose holding the trade waits on, if a credit can cure it."""
     owner: bytes = b""
-    """The account that answers for a shortfall; empty for any other obstacle."""
+    """The account that answers for a shortfall, or that a rule bars; empty for any other obstacle."""
+
+    @property
+    def is_shortfall(self) -> bool:
+        return self.cause in (ObstacleKind.UNITS, ObstacleKind.CAP)
 
     @property
     def waits_for_units(self) -> bool:

@@ -10,10 +10,11 @@ from p2pledger.market.features.settlement.obstacles import Obstacle, ObstacleKin
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SetPriority, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, SetHold
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from p2pledger.primitives.responses.views import Tasks
+from p2pledger.primitives.market.parties import DropPermission, Effect, RoleNumber, SetPermission
+from p2pledger.primitives.responses.views import InstructionReasons, Tasks
 from tests.market.authority import by_authority
 from tests.market.features.netting import house as netting
 from tests.market.features.netting.house import NET, SSE, capped, house, is_settled, join, publish, traded
@@ -257,6 +258,54 @@ def test_the_payee_of_a_payment_pays_for_its_hold():
     world, payment = with_penalties(house(NettingMode.GROSS, bob={CASH: 10**6})), leg("bob", "alice", CASH, 10**6)
     world.do(SetHold(matched(world, [payment], calendar=NET), ALICE, True), "alice")
     assert fined(world) == {(ALICE, BOB)}
+
+
+# Permissions and eligibility
+
+
+def ban(party=b""):
+    scope = Effect.DENY, RoleNumber.ANYBODY, party, (Instruct.code, Affirm.code)
+    return SetPermission(account("operator"), "ban", *scope)
+
+
+def funded_sale(mode, rule, signer):
+    world = with_penalties(house(mode, alice={BOND: 10}, bob={CASH: 1_000}))
+    world.do([sale := traded(dvp()), rule], "sse", signer)
+    run(world, at(TODAY, 15))
+    return world, sale.id
+
+
+@MODES
+@pytest.mark.parametrize(("barred", "other"), [("alice", "bob"), ("bob", "alice")])
+def test_a_side_pays_for_the_permission_that_it_lacks(mode, barred, other):
+    world, sale = funded_sale(mode, ban(account(barred)), "operator")
+    why = f"a rule refuses it for {barred}: ban"
+    assert netting.read(world, InstructionReasons, "instruction_reasons", sale).why == why
+    for name in barred, other:
+        lines = netting.read(world, Tasks, "tasks", account(name), who=name).lines
+        assert [each.what for each in lines if each.sentence.endswith(why)] == ["restricted"] * (name == barred)
+    assert fined(world) == {(account(barred), account(other))}
+
+
+@MODES
+def test_a_buyer_pays_for_the_eligibility_that_it_lacks(mode):
+    world, _ = funded_sale(mode, SetHolderRules(account("csdc"), BOND, required=("kyc",)), "csdc")
+    assert fined(world) == {(BOB, ALICE)}
+
+
+@MODES
+def test_nobody_pays_for_a_permission_that_refuses_both_sides(mode):
+    world, sale = funded_sale(mode, ban(), "operator")
+    assert (fined(world), is_settled(world, sale)) == (set(), False)
+
+
+@MODES
+@pytest.mark.parametrize("delay_ms", [0, 1])
+def test_a_permission_from_the_last_block_avoids_the_penalty(mode, delay_ms):
+    world, sale = funded_sale(mode, ban(ALICE), "operator")
+    run(world, CUT_OFF_MS + delay_ms - 1)
+    world.do(DropPermission(account("operator"), "ban"), "operator", at_ms=CUT_OFF_MS + delay_ms)
+    assert (fined(world), is_settled(world, sale)) == (({(ALICE, BOB)}, False) if delay_ms else (set(), True))
 
 
 # Parts

@@ -272,7 +272,7 @@ class Auditor:
         self._contracts.enter(block)
         self._seizures.block(block)
         self._bonuses.block(block)
-        for book in (self._debts, self._income, self._penalties, self._customers, self._exchange):
+        for book in (self._debts, self._income, self._customers, self._exchange):
             self._findings += book.block(block)
         self._findings += self._ballots.block(block)
         self._findings += self._reorganisations.block(block)
@@ -290,6 +290,7 @@ class Auditor:
         self._findings += self._instructions.block(block)
         self._findings += self._sides.block(block)
         self._findings += self._real_time.block(block)
+        self._findings += self._penalties.block(block, place)
         self._findings += self._cut_offs.block(block, place)
         self._findings += self._stops.block(block)
         self._findings += self._charges.block(block)

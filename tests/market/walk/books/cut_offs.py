@@ -1,7 +1,8 @@
 """Two checks at each cut-off. They follow from the business, and know nothing of the queue.
 
 1. No due trade without a hold is still open that would settle if it were tried alone.
-2. With rules for fails, each day's fail has a payer, who held the trade or was short. Nobody pays if a rule stops it.
+2. With rules for fails, each day's fail has a payer, who held the trade, was short, or lacked a permission or
+   eligibility. Nobody pays if any other rule stops it.
 
 A day is checked if the network has run its tasks up to the cut-off, and its market's terms have not changed that day.
 Where both legs are netted, a trade is due with the first cycle after its agreement, and a side that was short in the
@@ -35,6 +36,7 @@ from p2pledger.market.holdings.due import Due, DueItem, DueKind
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
+from tests.market.walk.books.barred import barred_sides
 from tests.market.walk.books.charges import needed_units
 from tests.market.walk.books.records import Block, name
 
@@ -43,6 +45,7 @@ NO_PAYER = "nobody pays for the fail"
 WRONG_PAYER = "pays for a fail that it could not have cured"
 
 _CURABLE = Reason.ON_HOLD, Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION
+_BARS = Reason.NOT_PERMITTED, Reason.INELIGIBLE
 _CANNOT_MOVE = AssetFlag.INACTIVE | AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.MATURED
 _LAST_BLOCK_MS = 1_000
 """The tasks of the last block before a cut-off must run within this time for the day to be checked."""
@@ -134,7 +137,8 @@ class CutOffs:
                 yield f"trade {key.hex()[:8]} of {name(row.by)} {LEFT_OPEN}"
             elif not row.is_locked and fail_rules_of(books, calendar.name) is not None:
                 able = {who for state in (cut_off.books, books) for who in self._able(state, place, key)}
-                needs_payer = reason in _CURABLE and bool(able) and not _is_exempt(books, place, key)
+                is_barred = reason in _BARS and bool(barred_sides(books, place, key))
+                needs_payer = (reason in _CURABLE or is_barred) and bool(able) and not _is_exempt(books, place, key)
                 self._fails.append(Fail(calendar, day, key, frozenset(able), needs_payer))
 
     def _is_due(self, cut_off: CutOff, key: bytes, row: InstructionRow) -> bool:
@@ -156,7 +160,8 @@ class CutOffs:
         row = books.row(InstructionRow, key)
         if row.holds:
             return {account for account, said in participants_of(books, key) if said.held}
-        return _short_of(books, place, key, row) | self._short_in_cycle.get(key, set())
+        short = _short_of(books, place, key, row) | self._short_in_cycle.get(key, set())
+        return short | barred_sides(books, place, key)
 
     def _check_payers(self, block: Block) -> Iterator[str]:
         for fail in list(self._fails):

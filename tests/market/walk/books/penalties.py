@@ -1,7 +1,7 @@
 """Only a party at fault pays a settlement penalty.
 
-The books watch the debtor of each pending penalty until the cut-off. It is excused if it had its units and no hold was
-set, or a principal asset was in quarantine, in the last two blocks: the second gives the ledger time for a retry.
+The books watch each pending penalty's debtor until the cut-off. It is excused if, in the last two blocks, it had its
+units and permissions and no hold was set, or a principal asset was in quarantine. The second block allows for a retry.
 It is also excused if the network made no block around the cut-off. Where both legs are netted, the cycle's blame
 (``cycles.py``) stands unless all sides come to have their units.
 """
@@ -12,11 +12,13 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.primitives.market.netting import NettingMode
+from tests.market.walk.books.barred import barred_sides
 from tests.market.walk.books.charges import needed_units
 from tests.market.walk.books.records import Block, is_quarantined, may_lack, name
 
@@ -38,7 +40,7 @@ class Penalties:
         if penalty.day < row.settle_day or self.agreed_ms[trade] <= cut_off_ms:
             yield f"{name(penalty.debtor)} was fined for late matching on a day that it had not cost"
 
-    def block(self, block: Block) -> Iterator[str]:
+    def block(self, block: Block, place: BlockContext) -> Iterator[str]:
         for key, _, row in block.changed(InstructionRow):
             if row is not None and row.is_agreed:
                 self.agreed_ms.setdefault(key, block.time_ms)
@@ -51,7 +53,7 @@ class Penalties:
         for key, seen in list(self.watched.items()):
             penalty = block.after.row(Penalty, key)
             if penalty is not None and penalty.status in _UNDECIDED:
-                seen.append((block.time_ms, _excuse(block, key[1:33], penalty.debtor)))
+                seen.append((block.time_ms, _excuse(block, place, key[1:33], penalty.debtor)))
                 continue
             del self.watched[key]
             if penalty is not None:
@@ -62,7 +64,7 @@ class Penalties:
                     yield f"{name(penalty.debtor)} was fined although {excuse}"
 
 
-def _excuse(block: Block, trade: bytes, debtor: bytes) -> str:
+def _excuse(block: Block, place: BlockContext, trade: bytes, debtor: bytes) -> str:
     books = block.after
     row = books.row(InstructionRow, trade)
     market = market_of(books, row.calendar)
@@ -70,6 +72,8 @@ def _excuse(block: Block, trade: bytes, debtor: bytes) -> str:
     legs = [leg for _, leg in books.rows(LegRow, trade)]
     if any(is_quarantined(books, leg.asset) and not leg.is_charge for leg in legs):
         return "an asset was in quarantine"
+    if block.rules_version >= 9 and debtor in barred_sides(books, place, trade):
+        return ""
     needed = {holding: units for holding, units in needed_units(legs).items() if holding[0] == debtor or is_netted}
     is_short = any(may_lack(books, who, asset, amount) for (who, asset), amount in needed.items())
     return "" if is_short or block.has_backlog or row.holds else "it could deliver"

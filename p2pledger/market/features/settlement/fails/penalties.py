@@ -108,7 +108,7 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         _assess_after_cut_off(books, place, identifier, calendar.cut_off_ms(day) + 1)
         if place.has(Gate.NO_FAULT_NO_PENALTY):
             start_watch(books, place, calendar, day)
-    if penalties and obstacle.owner and place.has(Gate.PENALTIES_BY_DATE):
+    if penalties and obstacle.is_shortfall and place.has(Gate.PENALTIES_BY_DATE):
         _add_checks(books, place, identifier, row, day, checked_holdings(books, place, legs, legs[obstacle.leg]))
 
 

@@ -151,6 +151,8 @@ def _wait_for_cure(
     if depends_on_rule and is_served:
         wait_for_rule(books, place, identifier, row)
         _wait_for_permission(books, place, require_calendar(books, row.calendar))
+        if obstacle.cause is ObstacleKind.RULE and obstacle.owner:
+            _complete_pass_at_cut_off(books, place, row, DueKind.REQUEUE_BLOCKED)
     elif depends_on_rule:
         clear_entries(books, identifier)
         wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
@@ -194,12 +196,17 @@ def expect_receipts(
 
 
 def _wait_for_room(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """List a trade for the pass over caps, and have a pending pass completed when the cut-off has passed."""
+    """List a trade for the pass over caps."""
     add_entries(books, identifier, {WaitForRoom.key(seniority(identifier, row)): WaitForRoom(identifier)})
+    _complete_pass_at_cut_off(books, place, row, DueKind.REQUEUE_CAPPED)
+
+
+def _complete_pass_at_cut_off(books: Books, place: BlockContext, row: InstructionRow, kind: DueKind) -> None:
+    """Have a pending pass completed when the cut-off has passed, so that its pace costs no side a penalty."""
     calendar = require_calendar(books, row.calendar)
     if (day := open_day(calendar, place.time_ms)) is not None and not place.cut_off_ms:
         cut_off_ms = calendar.cut_off_ms(day)
-        schedule(books, cut_off_ms + 1, DueKind.REQUEUE_CAPPED, cut_off_ms.to_bytes(32))
+        schedule(books, cut_off_ms + 1, kind, cut_off_ms.to_bytes(32))
 
 
 def _wait_for_permission(books: Books, place: BlockContext, calendar: CalendarRow) -> None:

@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fails.blame import CutOffBalance, copy_balance, reclaimed_holdings
+from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
 from p2pledger.market.features.settlement.queue.listing import (
     PERMISSION_CHANGES,
     clear_entries,
@@ -31,8 +32,9 @@ from p2pledger.market.features.settlement.queue.rows import (
 from p2pledger.market.features.settlement.queue.turns import is_contended, wake_if_covered
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.holdings.pacing import advance_pass, request_pass
+from p2pledger.market.holdings.pacing import Pass, advance_pass, pass_of, request_pass, request_urgent_pass
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
 
 _RULE_TABLES: Final = (
     *(Table.ACCOUNTS, Table.ASSETS, Table.PARTIES, Table.OWNERS, Table.BENEFICIARIES, Table.PERMISSIONS),
@@ -135,15 +137,28 @@ def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
     return advance_pass(books, place, DueKind.REQUEUE_ALL, QueuedTrade, visit)
 
 
+def as_of_pass(books: Books, place: BlockContext, market: str, under_way: Pass) -> BlockContext:
+    """Return the context in which a pass visits a trade: as of its market's cut-off, if the pass completes that."""
+    calendar, cut_off_ms = require_calendar(books, market), under_way.cut_off_ms
+    if not cut_off_ms or cut_off_ms != calendar.cut_off_ms(calendar.day_of(cut_off_ms)):
+        return place
+    return replace(place, time_ms=as_of_cut_off(books, place, market, cut_off_ms).as_of_ms)
+
+
 def requeue_blocked_page(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: requeues a page of the trades that a rule stops, oldest first. The cost is their legs."""
     if reference == PERMISSION_CHANGES:
         request_pass(books, place, DueKind.REQUEUE_BLOCKED)
         return 1
+    under_way = pass_of(books, DueKind.REQUEUE_BLOCKED)
+    if any(reference):  # It is a cut-off.
+        if under_way is not None:
+            request_urgent_pass(books, place, DueKind.REQUEUE_BLOCKED, int.from_bytes(reference))
+        return 1
 
     def visit(_: bytes, entry: WaitForRule) -> int:
         row = require_instruction(books, entry.instruction)
-        enqueue(books, place, entry.instruction, row)
+        enqueue(books, as_of_pass(books, place, row.calendar, under_way or Pass()), entry.instruction, row)
         return row.leg_count
 
     return advance_pass(books, place, DueKind.REQUEUE_BLOCKED, WaitForRule, visit)

@@ -228,7 +228,9 @@ class Standing:
             case IsoReason.SBLO:
                 return _Reason("SBLO", f"{rule or 'a regulatory order'} stops it")
             case IsoReason.NARR:
-                return _Reason("OTHR", f"a rule refuses it{f': {rule}' if rule else ''}")
+                obstacle = obstacle_of(self._read.books, self._principal)
+                whose = f" for {self._read.owner_text(obstacle.owner)}" if obstacle and obstacle.owner else ""
+                return _Reason("OTHR", f"a rule refuses it{whose}{f': {rule}' if rule else ''}")
             case IsoReason.CANI if row.is_open:
                 return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
             case IsoReason.CANI if row.rule in (SUPERSEDED, BOOKED_BY_FIRMS):

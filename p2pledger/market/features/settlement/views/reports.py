@@ -28,7 +28,7 @@ from p2pledger.market.features.settlement.indexes import (
 )
 from p2pledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.market.features.settlement.matching.trade_keys import subject_of
-from p2pledger.market.features.settlement.obstacles import OVER_CAP, obstacle_of
+from p2pledger.market.features.settlement.obstacles import OVER_CAP, ObstacleKind, obstacle_of
 from p2pledger.market.features.settlement.queue.views import cover_deadline_ms, priority_text, serving_order
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -173,6 +173,10 @@ def _instruction_tasks(
         may_cancel = not row.is_bilateral or account in (row.by, row.counterparty)
         if row.cancels and may_cancel and not said.cancels and row.matched is Matched.MATCHED:
             yield TaskLine("cancel", identifier, account, deadline_ms, f"{about} is asked to be cancelled")
+    obstacle = obstacle_of(books, identifier)
+    if obstacle is not None and obstacle.cause is ObstacleKind.RULE and obstacle.owner in accounts:
+        what = f"{about} is failing: {Standing(read, identifier, row).sentence}"
+        yield TaskLine("restricted", identifier, obstacle.owner, cover_deadline_ms(read, identifier, row), what)
     if takes_part and row.matched is Matched.MATCHED and not is_funded_net(read, row):
         yield from _cover_tasks(read, identifier, row, about, accounts, left)
 
