@@ -178,6 +178,8 @@ class Claims:
                 yield f"a {key[0]} of {name(old[0].debtor)} stays in old units"
         for (order, account), spots in self.frozen.items():
             row, is_spin_off = books.row(OrderRow, order), self.outturns.terms.kind is Kind.SPIN_OFF
+            if row is None:
+                continue  # The order has ended and retired while the reorganisation waited.
             is_later = row.entered_ms >= books.row(ActionRow, ActionRow.key(self.outturns.terms.id)).record_ms
             if not row.stands_at(place.time_ms) or (is_spin_off and is_later and row.takes and row.asset):
                 continue
