@@ -51,8 +51,11 @@ PURE = (
     " engine.gossip.membership engine.gossip.ordering engine.gossip.confirming"
 )
 """These use no clock, randomness or I/O, so the simulator and the server drive the same objects."""
-IMPURE = "engine.network.transport engine.network.certificates market.index market.application"
-"""The exceptions within them."""
+IMPURE = (
+    "engine.network.transport engine.network.certificates market.index market.application"
+    " primitives.applications.native_stack"
+)
+"""The exceptions within them. The last uses a thread only for its stack, while the caller waits."""
 IMPURE_MODULES = frozenset(
     {
         # clocks, randomness and I/O

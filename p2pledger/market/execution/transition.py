@@ -42,7 +42,7 @@ execution drops the branch and leaves the parent unchanged. No block with a vali
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
@@ -101,6 +101,7 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.applications.isolation import STACK_LEVELS, call_with_stack
+from p2pledger.primitives.applications.native_stack import call_with_native_stack
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
@@ -149,16 +150,21 @@ def execute_block(parent: core.Version, batches: Sequence[core.Columns], *, head
     anything, if the engine's own rows contradict the header. Raise NodeStopped ``unknown_rules`` if this release does
     not know the block's rules version.
     """
-    if spec.application:  # The stack is filled once for the block, which leaves little to fill for each call.
-        return call_with_stack(_BLOCK_LEVELS, lambda: _execute(parent, batches, header, spec, in_bulk=True))
-    return _execute(parent, batches, header, spec, in_bulk=True)
+    return _call_on_stack(spec, lambda: _execute(parent, batches, header, spec, in_bulk=True))
 
 
 def execute_block_in_python(
     parent: core.Version, batches: Sequence[core.Columns], *, header: Header, spec: Chainspec
 ) -> Outcome:
     """Execute a block without the core's bulk path: the reference implementation for tests."""
-    return _execute(parent, batches, header, spec, in_bulk=False)
+    return _call_on_stack(spec, lambda: _execute(parent, batches, header, spec, in_bulk=False))
+
+
+def _call_on_stack(spec: Chainspec, execute: Callable[[], Outcome]) -> Outcome:
+    if not spec.application:
+        return execute()
+    # Python's stack is filled once for the block, which leaves little to fill for each call.
+    return call_with_native_stack(lambda: call_with_stack(_BLOCK_LEVELS, execute))
 
 
 def _execute(

@@ -2,6 +2,8 @@
 
     could differ between nodes                  so each run gets
     the stack that the caller has used          exactly ``STACK_LEVELS`` levels. The rest is filled with empty frames
+    the levels that a library's caches save     at most ``MAX_CALL_DEPTH`` nested calls of the file's own functions,
+                                                so that its recursion ends far from the last level
     the levels that a call of a builtin takes   no specialised instructions, which in Python 3.11 skip some levels
     the levels that the ledger's code takes     RecursionError before it enters that code with too few levels left
     the entries of ``functools`` caches         empty caches. A hit takes less stack than a miss
@@ -10,7 +12,8 @@
 RecursionError is therefore an ordinary exception of a method. MemoryError is not, since only this node may have met it.
 The file is compiled so that each ``try`` and ``with`` records one before it can be handled.
 
-Minor versions of Python count levels differently, so the genesis names one.
+Minor versions of Python count levels differently, so the genesis names one. From 3.12, recursion in C has a separate
+limit (``native_stack.py``).
 """
 
 from __future__ import annotations
@@ -22,18 +25,26 @@ import decimal
 import functools
 import sys
 from collections.abc import Callable
-from types import ModuleType
+from types import FrameType, ModuleType
 from typing import Any, Final, ParamSpec, TypeVar
 
 STACK_LEVELS: Final = 400
 """The levels of a method. Each Python frame takes one, and in Python 3.11 so do most calls in C."""
 LEDGER_LEVELS: Final = 80
 """The levels that must be left for a call of the context or the store."""
+MAX_CALL_DEPTH: Final = 50
+"""The nested calls of the file's own functions, including the method."""
+_INLINED: Final = frozenset({"<listcomp>", "<dictcomp>", "<setcomp>"})
+"""These have frames only before Python 3.12."""
 _COUNTS_C_CALLS: Final = sys.version_info < (3, 12)
 _LEDGER_PROBE: Final[Any] = functools.reduce(lambda inner, _: (inner,), range(LEDGER_LEVELS), tuple[Any, ...]())
 _TOO_LOW: Final = (1,)
-_NO_TRACE: Final[Any] = getattr
-"""A trace function in C that traces nothing. While one is set, Python 3.11 uses no specialised instructions."""
+_NO_PROFILE: Final[Any] = getattr
+"""A profile function in C that records nothing. While one is set, Python 3.11 uses no specialised instructions.
+
+It belongs to one thread. The trace function stays free for debuggers and coverage tools.
+"""
+_DEPTH_GUARD: Final = "__p2pledger_depth__"
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -89,13 +100,13 @@ def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
             isinstance(None, _LEDGER_PROBE)  # Each nested tuple takes a level. It is faster than reading the depth.
         elif _levels_left() < LEDGER_LEVELS:
             raise RecursionError("maximum recursion depth exceeded")
-        if sys.gettrace() is not _NO_TRACE:
+        if sys.getprofile() is not _NO_PROFILE:
             return function(*arguments, **options)
-        sys.settrace(None)
+        sys.setprofile(None)
         try:
             return function(*arguments, **options)
         finally:
-            sys.settrace(_NO_TRACE)
+            sys.setprofile(_NO_PROFILE)
 
     return enter
 
@@ -107,16 +118,16 @@ def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context) -> _T:
     def start() -> _T:
         _run.set(run)
         decimal.setcontext(arithmetic.copy())
-        if not _COUNTS_C_CALLS or sys.gettrace() is not None:  # A debugger also turns specialisation off.
+        if not _COUNTS_C_CALLS or sys.getprofile() is not None:  # A profiler also turns specialisation off.
             return function()
-        sys.settrace(_NO_TRACE)
+        sys.setprofile(_NO_PROFILE)
         try:
             return function()
         finally:
-            # Python removes a trace function that finds the stack full. What has run since then does not count.
-            if sys.gettrace() is None:
+            # Python removes a profile function that finds the stack full. What has run since then does not count.
+            if sys.getprofile() is None:
                 raise RecursionError("maximum recursion depth exceeded")
-            sys.settrace(None)
+            sys.setprofile(None)
 
     try:
         return contextvars.Context().run(call_with_stack, STACK_LEVELS, start)
@@ -130,15 +141,34 @@ def execute_file(source: bytes, path: str, module: ModuleType) -> decimal.Contex
     tree = ast.parse(source, path)
     for node in list(ast.walk(tree)):
         if isinstance(node, ast.Try | ast.TryStar | ast.With):
-            record = ast.Expr(ast.Call(ast.Name(_MEMORY_GUARD, ast.Load()), [], []))
+            record = ast.Expr(_call_of(_MEMORY_GUARD))
             handler = ast.ExceptHandler(ast.Name("MemoryError", ast.Load()), None, [record, ast.Raise()])
             node.body = [ast.Try(node.body, [handler], [], [])]
+        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            node.body.insert(ast.get_docstring(node) is not None, ast.Expr(_call_of(_DEPTH_GUARD)))
+        elif isinstance(node, ast.Lambda):
+            node.body = ast.BoolOp(ast.Or(), [_call_of(_DEPTH_GUARD), node.body])
     code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True, optimize=0)
-    vars(module)["__builtins__"] = vars(builtins) | {"__import__": _import, _MEMORY_GUARD: _record_memory_error}
+    guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error}
+    vars(module)["__builtins__"] = vars(builtins) | {"__import__": _import} | guards
     traps: list[Any] = [decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow]
     with decimal.localcontext(decimal.Context(28, decimal.ROUND_HALF_EVEN, -999_999, 999_999, 1, 0, [], traps)):
         exec(code, vars(module))
         return decimal.getcontext().copy()
+
+
+def _call_of(name: str) -> ast.Call:
+    return ast.Call(ast.Name(name, ast.Load()), [], [])
+
+
+def _check_call_depth() -> None:
+    caller, depth = sys._getframe(1), 0
+    frame: FrameType | None = caller
+    while frame is not None and frame.f_code is not _descend.__code__:
+        depth += frame.f_globals is caller.f_globals and frame.f_code.co_name not in _INLINED
+        frame = frame.f_back
+    if depth > MAX_CALL_DEPTH and _run.get(None) is not None:
+        raise RecursionError(f"the calls are nested more than {MAX_CALL_DEPTH} deep")
 
 
 def _record_memory_error() -> None:

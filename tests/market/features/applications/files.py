@@ -1,5 +1,13 @@
 """Writes the files of small applications."""
 
+import sys
+
+import pytest
+
+needs_foundable_python = pytest.mark.skipif(
+    (3, 12) <= sys.version_info < (3, 14), reason="the limit on recursion in C differs, so founding is refused"
+)
+
 HEAD = """
 import contextlib, decimal, functools, json, re
 from p2pledger.application import Account, Application, Context, Reject, query, scheduled, transaction

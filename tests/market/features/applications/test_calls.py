@@ -117,8 +117,8 @@ def test_the_limit_on_recursion_does_not_depend_on_the_stack(sandbox, frames):
     def call(depth, left=frames):
         return call(depth, left - 1) if left else sandbox.call("recurse", by="alice", depth=depth).value
 
-    assert call(90) == 90
-    for depth in 200, 10**6:
+    assert call(24) == 24  # The method, and then a function and a lambda for each level: 50 nested calls.
+    for depth in 25, 10**6:
         with pytest.raises(Refused, match="RecursionError"):
             call(depth)
 

@@ -1,6 +1,12 @@
 """A call's result depends on nothing but the state: not on the stack, on caches, or on an earlier rollback."""
 
+import decimal
+import io
+import pdb  # noqa: T100
+import sys
+import threading
 import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import replace
 
@@ -8,15 +14,17 @@ import pytest
 
 import p2pledger
 from p2pledger.application import Account, Nondeterministic
+from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.directory.applications import install_applications, read_application
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.applications.context import Meter
 from p2pledger.market.features.applications.running import run
+from p2pledger.primitives.chain.genesis import GenesisApplication
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.validation import Sandbox
 from tests.cli.conftest import p2pledger_process as p2pledger_process
 from tests.cluster.institutions.conftest import market as market
-from tests.market.features.applications.files import CACHED, write
+from tests.market.features.applications.files import CACHED, needs_foundable_python, write
 from tests.market.features.applications.probe import CASH, Probe
 
 
@@ -160,7 +168,7 @@ class App(Application):
 """
 
 
-@pytest.mark.parametrize("how", ["read", "parse"])
+@pytest.mark.parametrize("how", ["read", pytest.param("parse", marks=needs_foundable_python)])
 def test_the_end_of_the_stack_is_at_the_same_place_in_every_run(tmp_path, how):
     sandbox = Sandbox(["alice"], {CASH: 1}, application=write(tmp_path / "a.py", NESTED))
     assert len(receipts_at_depths(sandbox, sandbox.build([sandbox.sign_call("deepest", by="alice", how=how)]))) == 1
@@ -168,9 +176,123 @@ def test_the_end_of_the_stack_is_at_the_same_place_in_every_run(tmp_path, how):
 
 def test_the_limit_on_recursion_does_not_depend_on_specialisation(tmp_path):
     sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", NESTED))
-    block = sandbox.build([sandbox.sign_call("recurse", by="alice", depth=depth) for depth in range(90, 420, 10)])
+    block = sandbox.build([sandbox.sign_call("recurse", by="alice", depth=depth) for depth in range(40, 420, 10)])
     assert len(receipts_at_depths(sandbox, block)) == 1
     assert {receipt.succeeded for receipt in sandbox.execute(block).receipts()} == {True, False}
+
+
+PROBING = """
+import abc
+
+def deepest(function, high):
+    low = 0
+    while high - low > 1:
+        try:
+            function((low + high) // 2)
+            low = (low + high) // 2
+        except RecursionError:
+            high = (low + high) // 2
+    return low
+
+class Shape(abc.ABC):
+    pass
+
+def descend(depth):
+    return descend(depth - 1) if depth else isinstance(depth, Shape)
+
+def parse(depth):
+    with contextlib.suppress(ValueError):
+        yield json.loads("[" * depth)
+
+class App(Application):
+    @transaction
+    def brackets(self, ctx: Context) -> int:
+        return deepest(lambda depth: [each for each in parse(depth)], 65_536)
+
+    @transaction
+    def own(self, ctx: Context) -> int:
+        for depth in range(400, 0, -1):
+            with contextlib.suppress(RecursionError):
+                descend(depth)
+                return depth
+
+    @transaction
+    def debug(self, ctx: Context) -> int:
+        breakpoint()
+        return 7
+
+    @transaction
+    def fail(self, ctx: Context) -> None:
+        decimal.getcontext().prec = 3
+        ctx.store["row"] = 1.5
+"""
+
+
+@pytest.fixture
+def probing(tmp_path):
+    return Sandbox(["alice"], application=write(tmp_path / "a.py", PROBING))
+
+
+def at_native_depth(frames, function):
+    return next(map(at_native_depth, [frames - 1], [function])) if frames else function()
+
+
+@needs_foundable_python
+def test_recursion_in_c_has_one_result_at_any_depth_and_in_any_thread(probing):
+    block = probing.build([probing.sign_call("brackets", by="alice")])
+
+    def execute(frames):
+        return at_native_depth(frames, lambda: root_after(probing, block))
+
+    with ThreadPoolExecutor(3) as pool:
+        assert len({execute(0), *pool.map(execute, [0, 5, 50])}) == 1
+
+
+@pytest.mark.parametrize("python", ["3.12", "3.13"])
+def test_a_python_with_a_fixed_limit_on_recursion_in_c_cannot_found_a_network(python):
+    entry = GenesisApplication("App", bytes(32), python=python)
+    with pytest.raises(p2pledger.BadConfiguration, match=f"cannot be founded in Python {python}"):
+        FoundingFile.make({"name": "test", "time_ms": 1}, {}, [], entry)
+
+
+def test_the_cache_of_a_builtin_does_not_move_the_limit_on_recursion(probing):
+    # The first isinstance with an abstract class takes more levels than later ones.
+    assert [probing.call("own", by="alice").value for _ in range(2)] == [48, 48]
+
+
+@pytest.fixture
+def restored_tracer():
+    tracer = sys.gettrace()
+    yield
+    sys.settrace(tracer)
+
+
+def test_a_tracer_does_not_change_a_result_and_is_kept(probing, restored_tracer):
+    def trace(*_):
+        return trace
+
+    block = probing.build([probing.sign_call("own", by="alice")])
+    plain = root_after(probing, block)
+    sys.settrace(trace)
+    assert root_after(probing, block) == plain
+    assert sys.gettrace() is trace
+
+
+def test_a_method_continues_after_a_breakpoint(probing, monkeypatch, restored_tracer):
+    debugger = pdb.Pdb(stdin=io.StringIO("continue\n" * 9), stdout=io.StringIO(), nosigint=True, readrc=False)
+    monkeypatch.setattr(sys, "breakpointhook", debugger.set_trace)
+    assert probing.call("debug", by="alice").value == 7
+
+
+def test_an_exception_leaves_the_process_as_it_was(probing):
+    def settings():
+        hooks = sys.gettrace(), sys.getprofile()
+        return *hooks, sys.getrecursionlimit(), threading.stack_size(), decimal.getcontext().prec
+
+    before = settings()
+    with pytest.raises(p2pledger.Refused, match="TypeError"):
+        probing.call("fail", by="alice")
+    assert settings() == before
 
 
 def test_a_suppressed_memory_error_is_never_a_result(tmp_path):
