@@ -26,6 +26,7 @@ from tests.sizes import sized
 pytestmark = pytest.mark.slow
 
 US, THEM = "broker-1", "broker-2"
+NAMED_BOND = f"Government bond ({BOND})"
 KEYS = {name: key(name).public_key for name in ("ann", "ben")}
 
 
@@ -152,7 +153,7 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
         ann.sign()
         assert MARKUP in ann.queue("affirm", 1)
         ann.picture("desk-affirm")
-        assert "may be the same trade as your A-" in ann.text()
+        assert "CMIS you have not affirmed it" in ann.text()  # Both of her own sides are in other breaks.
         assert not ann.run("return document.querySelector('[name=affirm], [name=affirm_separate]')")
         assert f"{MARKUP} 3 {BOND}" in ann.review("affirm_own")
         ann.type("[name=own_reference]", "A-4")
@@ -162,7 +163,7 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
         ann.type("[name=own_reference]", "A-3")
         ann.click("[name=review]")
         ann.until("return document.querySelector('dialog [name=sign]')")
-        assert f"A-3 {US} → {THEM} 3 {BOND}" in ann.text("dialog")
+        assert f"A-3 {US} → {THEM} 3 {NAMED_BOND}" in ann.text("dialog")
         ann.sign()
         assert f"LACK {US} lacks 1,000,000" in ann.queue("fails", 1)
         ann.review("cancel")
@@ -201,7 +202,7 @@ def test_one_decision_covers_a_days_trades(closed, office):
     with office(closed, plain) as desk:
         ann, ben, total = desk.ann, desk.ben, count * (count + 1) // 2
         ann.queue("affirm", count)
-        assert f"{count:,} × Affirm {US} → {THEM} {total:,} {BOND}" in ann.review("affirm")
+        assert f"{count:,} × Affirm {US} → {THEM} {total:,} {NAMED_BOND}" in ann.review("affirm")
         ann.sign()
         legs = side(THEM, "", 2, "0.01")[1]["legs"]
         desk.web.reach(ledger.do("correct_instruction", instruction="B-2", by=THEM, legs=legs).check().height)
@@ -214,7 +215,7 @@ def test_one_decision_covers_a_days_trades(closed, office):
         ben.click("[aria-label='Reject 2']")
         ben.picture("desk-reject")
         assert ben.sign() == "Rejected: 1"
-        assert f"{total - 2:,} {BOND}" in ben.review("approve")
+        assert f"{total - 2:,} {NAMED_BOND}" in ben.review("approve")
         ledger.do("cancel", instruction="B-3", by=THEM).check()
         assert ben.sign().startswith(f"Executed: {count - 2:,} Refused by the ledger: 1")
         assert "Approved, 1 not executed" in ann.queue("approvals", 1)
@@ -266,11 +267,11 @@ def test_clerks_act_for_a_customer_and_see_the_ledgers_terms(closed, office):
     repeat = "instruct", sale | {"legs": [f"{hers},{THEM},{BOND},2"]}
     ledger.request_approval([repeat, ("cancel", {"instruction": made, "by": hers})])
     with office(closed, []) as desk:
-        assert f"900 {BOND}" in desk.ann.queue("approvals", 1)
+        assert f"900 {NAMED_BOND}" in desk.ann.queue("approvals", 1)
         desk.ann.review("reject")
         desk.ann.sign()
         desk.ann.queue("open", 1)
-        assert f"900 {BOND}" in desk.ann.review("hold")
+        assert f"900 {NAMED_BOND}" in desk.ann.review("hold")
         desk.ann.sign()
         desk.ben.queue("approvals", 1)
         desk.ben.review("approve")
@@ -303,7 +304,7 @@ def test_an_import_is_a_table_of_trades_and_other_steps_show_their_terms(closed,
         shown = ann.review("approve")
         ann.picture("desk-import")
         assert all(
-            each in shown for each in ("Extend the maturity?", "Ann Lee", f"30 {BOND} {name} · costs up to 2,985.00")
+            each in shown for each in ("Extend the maturity?", "Ann Lee", f"30 {name} ({BOND}) · costs up to 2,985.00")
         )
         first, second, third = (ann.text(f".trades tbody tr:nth-child({n})") for n in (1, 2, 3))
         assert first.startswith(f"1 A-1 {US} {THEM} {name} {BOND} 50 98.50 4,925.00 {CASH}")
