@@ -70,7 +70,7 @@ class Corrections:
 
         def done(job: Job, outcome: Outcome) -> None:
             if not outcome.ok:
-                cause = f"the trade is unchanged: {refusal(self._market, outcome)}"
+                cause = f"the trade is unchanged: {refusal(outcome, self._market)}"
                 if outcome.code == Reason.ALREADY_BOOKED:
                     cause += f". {_REBOOK} {Trade(*job.row.data).reference}"
                 return staging.fail(job.row, "", cause)
@@ -86,7 +86,7 @@ class Corrections:
                     job.row,
                     "",
                     "the trade may settle before it is cancelled, because it could not be put on hold: "
-                    f"{refusal(self._market, outcome)}",
+                    f"{refusal(outcome, self._market)}",
                 )
             elif job.row.state == State.FAILED and not sender.is_dry_run:
                 [hold] = job.operations

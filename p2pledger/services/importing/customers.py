@@ -151,14 +151,14 @@ class Customers:
             if outcome.ok:
                 del self._registrations[job.needs[0]]
             else:
-                staging.fail(job.row, "broker", refusal(self._market, outcome))
+                staging.fail(job.row, "broker", refusal(outcome, self._market))
 
         def opened(job: Job, outcome: Outcome) -> None:
             [opening] = job.operations
             assert isinstance(opening, OpenSubAccount)
             if not outcome.ok:
                 again = ". Run the import again" * (outcome.code == Reason.ALREADY_REGISTERED)
-                return staging.fail(job.row, "broker", refusal(self._market, outcome) + again)
+                return staging.fail(job.row, "broker", refusal(outcome, self._market) + again)
             market.absent.discard(opening.id)
             return staging.mark(job.row, State.ENTERED)
 

@@ -142,7 +142,7 @@ class Holdings:
         elif outcome.code == Reason.ACCOUNT_EXISTS:
             self._repeats.append(job.row)
         else:
-            self._staging.fail(job.row, "", refusal(self._market, outcome))
+            self._staging.fail(job.row, "", refusal(outcome, self._market))
 
     async def _is_imported(self, account: bytes, asset: bytes, amount: int | None = None) -> bool:
         """Return whether a holding is known to be imported: with this amount, or with any if that is None."""

@@ -603,7 +603,7 @@ class Pairing:
             if outcome.code in (*_OVERTAKEN, Reason.IDENTIFIER_USED):
                 staging.mark(job.row, State.DEFERRED)
             else:
-                staging.fail(job.row, "", refusal(self._market, outcome))
+                staging.fail(job.row, "", refusal(outcome, self._market))
 
         for link in links.values():
             await sender.withdraw(link.row, link.side.both_sides().salt)

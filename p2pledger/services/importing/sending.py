@@ -60,9 +60,10 @@ _REMEDIES: Final = (
 """For a refusal's code and words of its rule, the command that makes the missing record."""
 
 
-def refusal(market: Market, outcome: Outcome) -> str:
-    """Return the text that explains why the ledger refused a row."""
-    rule = f" ({label_assets(outcome.rule, market.asset_label)})" * bool(outcome.rule)
+def refusal(outcome: Outcome, market: Market | None = None) -> str:
+    """Return the text that explains why the ledger refused a row. ``market`` adds the names of securities."""
+    rule = label_assets(outcome.rule, market.asset_label) if market else outcome.rule
+    rule = f" ({rule})" * bool(rule)
     remedies = (text for code, words, text in _REMEDIES if code == outcome.code and words in outcome.rule)
     message = reason_message(outcome.code).rstrip(".")
     if outcome.code == Reason.NOT_ACCREDITED and "no description" in outcome.rule:  # The code has two causes.
@@ -267,7 +268,7 @@ class Sender:
                     self._open[post.by] -= 1
                     done(job, outcome)
                 else:
-                    self._staging.fail(job.row, "", refusal(self._market, outcome))
+                    self._staging.fail(job.row, "", refusal(outcome, self._market))
             if not expired:
                 return
             await self._market.client.final_height()

@@ -284,7 +284,7 @@ class Standing:
         def opened(job: Job, outcome: Outcome) -> None:
             if outcome.code not in (Reason.OK, Reason.ACCOUNT_EXISTS):
                 unopened.add(job.row.id)
-                self._staging.fail(job.row, "", refusal(self._market, outcome))
+                self._staging.fail(job.row, "", refusal(outcome, self._market))
 
         await sender.enter(pages_of(self._openings), opened)
         registrations = []
@@ -303,7 +303,7 @@ class Standing:
     def _described(self, job: Job, outcome: Outcome) -> None:
         if not outcome.ok:
             return self._staging.fail(
-                job.row, "", f"it is defined, but not described: {refusal(self._market, outcome)}"
+                job.row, "", f"it is defined, but not described: {refusal(outcome, self._market)}"
             )
         self._market.absent.discard(described_key(job))
         return self._staging.mark(job.row, State.ENTERED)
@@ -311,7 +311,7 @@ class Standing:
     def _entered(self, job: Job, outcome: Outcome) -> None:
         """Record a row's outcome. ``asset_exists`` counts as present, since a killed run may just have sent it."""
         if outcome.code not in (Reason.OK, Reason.ASSET_EXISTS):
-            return self._staging.fail(job.row, "", refusal(self._market, outcome))
+            return self._staging.fail(job.row, "", refusal(outcome, self._market))
         operation = job.operations[-1 if isinstance(job.operations[0], ExecuteDraft) else 0]
         assert isinstance(operation, RegisterParty | Define | SetFaceValue)
         self._market.absent.discard(operation.party if isinstance(operation, RegisterParty) else operation.asset)

@@ -462,7 +462,7 @@ class Trades:
             elif outcome.code == Reason.IDENTIFIER_USED:  # Another run has sent it since the search.
                 raced.append(job.row)
             else:
-                staging.fail(job.row, "", refusal(self._market, outcome))
+                staging.fail(job.row, "", refusal(outcome, self._market))
             sent_count += 1
 
         async def after_page() -> None:
