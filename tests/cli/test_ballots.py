@@ -47,7 +47,8 @@ def test_holders_elect_a_board_with_their_own_keys(p2pledger: Command, tmp_path:
         assert "vote_not_open" in run("broker-1", f"company ballot cast broker-1 {vote} Ann", 1)
         cluster.advance(timedelta(days=2))
 
-        assert f'cast your votes on "Board": 1,201.0 of {SHARE}' in run("broker-1", "party tasks broker-1")
+        task = f'cast your votes on "Board" at broker-8: 1,201.0 of Share ({SHARE})'
+        assert task in run("broker-1", "party tasks broker-1")
         assert "more than 1,201.0 votes" in run("broker-1", f"company ballot cast broker-1 {vote} Ann=1,201.1", 1)
         run("broker-1", f"company ballot cast broker-1 {vote} Ann Bo")
         run("broker-3", f"company ballot cast broker-3 {vote} Cy=300 Ann=20")

@@ -43,7 +43,8 @@ def test_three_parties_negotiate_with_their_own_keys(p2pledger: Command, tmp_pat
         run(
             "broker-2", f"market board quote --by broker-2 --answers {indication[:8]} --side sell --price 100.5 {terms}"
         )
-        assert f"broker-2 offers to sell 1000 {BOND} at 100.50" in run("broker-1", "party tasks broker-1")
+        task = f"broker-2 offers to sell 1000 Government bond ({BOND}) at 100.50"
+        assert task in run("broker-1", "party tasks broker-1")
 
         with sync.connect(folder, member="broker-1") as ledger:
             [_, quote] = ledger.negotiations("broker-1")

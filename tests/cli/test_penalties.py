@@ -106,7 +106,7 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
         listed = await command("penalties list broker-1")
         [row] = [line.split() for line in listed.data.splitlines() if "broker-1" in line]
         assert row[:4] == [day_text(day + 1), "S-1", "broker-1", "broker-3"]
-        assert row[4:] == ["10,000", SHARE, "500,000.00", "0.01%", "50.00", CASH, "paid"]
+        assert row[4:] == ["10,000", "Share", f"({SHARE})", "500,000.00", "0.01%", "50.00", CASH, "paid"]
         assert "paid 50.00, owes 0.00" in listed.talk
         assert (await command("penalties list broker-2 --json")).values["lines"] == []
         assert f"by the cut-off of {day_text(day + 5)}, buy them" in (await command("tasks broker-3")).data
