@@ -33,6 +33,7 @@ from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 
 _FIELD: Final = "invitation"
@@ -49,7 +50,7 @@ class Invitation:
     def save(self, path: Path, network: NetworkFile) -> None:
         values = {"name": self.name, "account": self.account.hex(), "draft": self.draft.hex()}
         path.parent.mkdir(exist_ok=True)
-        text = json.dumps({_FIELD: values, **json.loads(network.encode())}, indent=2)
+        text = json.dumps({_FIELD: values, **parse_json(network.encode())}, indent=2)
         write_durably(path, f"{text}\n".encode())
 
     @classmethod

@@ -14,6 +14,7 @@ from typing import Any
 from p2pledger.primitives.applications.parameters import check_arguments
 from p2pledger.primitives.applications.values import Account, decode_value, encode_value
 from p2pledger.primitives.responses.applications import MethodLine, MethodParameter
+from p2pledger.primitives.text.parsers import parse_json
 
 
 def value_to_json(value: Any, name_of: Callable[[bytes], str] = bytes.hex) -> Any:
@@ -68,6 +69,6 @@ def arguments_from_words(line: MethodLine, words: Mapping[str, str]) -> dict[str
     for name, word in words.items():
         given[name] = word
         if types.get(name, "str") not in ("str", "bytes", "Account"):
-            with suppress(ValueError, RecursionError):
-                given[name] = json.loads(word)
+            with suppress(ValueError):
+                given[name] = parse_json(word)
     return arguments_from_json(line, given)
