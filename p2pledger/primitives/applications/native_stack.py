@@ -71,8 +71,11 @@ def call_with_native_stack(function: Callable[[], _T]) -> _T:
 
 @functools.cache
 def _require_large_stack() -> None:
+    nested: list[object] = []
+    for _ in range(_PROBE_LEVELS):
+        nested = [nested]
     try:
-        json.loads("[" * _PROBE_LEVELS + "]" * _PROBE_LEVELS)
+        json.dumps(nested)  # It recurses in C, once for each level.
     except RecursionError:
         raise _stack_refusal("this build of Python does not use all of a thread's stack") from None
 
