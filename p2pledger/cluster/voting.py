@@ -18,7 +18,6 @@ from p2pledger.cluster.nodes import Nodes
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.changes import Change
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
 from p2pledger.primitives.text.dates import time_text
 
@@ -55,7 +54,8 @@ class Voters:
     async def propose(self, title: str, changes: Sequence[Change]) -> bytes:
         """Submit a proposal with these changes, and return its identifier. Raises ``Refused`` on a refusal."""
         option = Option("yes", tuple(change.encode() for change in changes))
-        proposal = Propose(genesis_account_id(self.proposer), os.urandom(16), title, (option,))
+        proposer, _ = await self._ledger.signing([], payer=self.proposer)
+        proposal = Propose(proposer, os.urandom(16), title, (option,))
         payer, keypairs = await self._ledger.signing([proposal])
         (await self._client.transact([proposal], payer, keypairs, timeout_s=_NO_LIMIT_S)).check()
         return proposal.id

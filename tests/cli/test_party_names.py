@@ -33,16 +33,17 @@ NOT_PARTIES = {
     *("cluster fault delay: other", "audit acknowledge: by", "tune: by", "node init: roles", "node init: registers"),
     *("cluster add: roles", "cluster fault loss: other", "instruction list: only", "node init: member_token"),
     *("book orders: book", "book cancel-all: book", "market venue apply: venue", "market venue conformance: venue"),
+    *("cluster up: members", "cluster up: holdings", "cluster up: callers", "network genesis draft: callers"),
 }
-"""Parameters that only sound like a party: nodes, books, entries of a file, new names and free text."""
+"""Parameters that only sound like a party: nodes, books, entries of a file, new names, choices and free text."""
 NOT_REACHED = {
     *("network validators submit: payer", "network rules submit: payer", "account recovery cancel: by"),
     *("contract flows: reader", "contract lint: reader", "contract diff: reader"),
     *("company offering reveal: who", "company offering reveal: sign", "captable import: company"),
     *(f"link {verb}: by" for verb in ("earmark", "refuse", "finish", "relay", "propose", "vote")),
-    *("link status: reader", "captable import: party", "program publish: who"),
+    *("link status: reader", "captable import: party", "program publish: who", "application upgrade: by"),
 }
-"""These are read only with a file of their own, a pending recovery, or terms that name a calendar of the ledger."""
+"""These are read only with a file of their own, a pending recovery, an application, or terms that name a calendar."""
 UNKNOWN = re.compile(r"there is no (member|account|party|instrument, party|such key)|is not here|no member of|spelling")
 
 

@@ -14,6 +14,7 @@ from p2pledger.engine.node.trials import MAX_TRIALS
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.names import genesis_account_id
 from tests.cli.conftest import p2pledger_process as p2pledger_process
 from tests.market.features.applications import probe
 from tests.market.features.applications.probe import CASH, Probe, Second
@@ -148,4 +149,7 @@ def test_the_commands_call_query_and_upgrade(tmp_path, p2pledger_process):
         assert run("call", "take", "units=5", "--by", "alice", "--pay", f"{CASH}=5") == "5\n"
         assert "underpaid" in run("call", "take", "units=5", "--by", "alice", code=1)
         assert json.loads(run("query", "get", "key=taken", "--json"))["value"] == 5
-        assert "proposal 1 upgrades to Second" in run("upgrade", f"{probe.__file__}:Second", "--by", "node-1")
+        upgrade = "upgrade", f"{probe.__file__}:Second", "--by"
+        assert "Nobody Here" in run(*upgrade, "Nobody Here", code=2)
+        assert "proposal 1 upgrades to Second" in run(*upgrade, genesis_account_id("node-1").hex())
+        assert "proposal 1 upgrades to Second" in run(*upgrade, "node-1")
