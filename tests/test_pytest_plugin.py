@@ -78,7 +78,8 @@ def test_time_is_back(p2pledger_cluster):
 def test_a_suite_of_tests_shares_one_market(tmp_path: Path) -> None:
     (tmp_path / "pytest.ini").write_text(CONFIGURATION)
     (tmp_path / "test_market.py").write_text(SUITE.replace("TRADES", str(TRADES)))
-    [documented] = re.findall(r"^```python\n(from datetime .*?)^```$", PAGE.read_text(encoding="utf-8"), re.M | re.S)
+    examples = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(encoding="utf-8"), re.M | re.S)
+    [documented] = [example for example in examples if "p2pledger_cluster" in example]
     (tmp_path / "test_documented.py").write_text(documented)
     command = [sys.executable, "-m", "pytest", "-q", "--durations=5", "-p", "no:schemathesis"]
     ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
