@@ -399,15 +399,16 @@ from p2pledger import sync
 
 with sync.Cluster(1, seed=7) as cluster:
     ledger = cluster.ledger("broker-1")
-    sales = {
+    sales: dict[str, list[object]] = {
         "own_reference": ["S-1", "S-2"],
         "buyer": ["broker-2", "broker-3"],
         "quantity": [50, 20],
         "amount": ["5012.50", "2005.00"],
     }
-    dates = {"trade_day": date.today(), "settle_day": date.today() + timedelta(days=2)}
+    today = date.today()
     outcomes = ledger.enter_sides(
-        sales, by="broker-1", seller="broker-1", security="CND100000017@CSDC", money="CNY@ICBC", **dates
+        sales, by="broker-1", seller="broker-1", security="CND100000017@CSDC", money="CNY@ICBC",
+        trade_day=today, settle_day=today + timedelta(days=2),
     )
     print([outcome.check().made for outcome in outcomes])
 ```

@@ -30,7 +30,7 @@ ALLOWED = (
     "engine.signers",
     *(f"engine.network.{name}" for name in ("transport", "certificates", "events", "frames", "handshake")),
     "engine.network.shaping",
-    *(f"engine.storage.{name}" for name in ("errors", "files", "lock")),
+    *(f"engine.storage.{name}" for name in ("errors", "files", "lock", "scratch")),
 )
 PACKAGES = ("", "engine", "engine.ledger", "engine.network", "engine.storage", "services")
 

@@ -10,17 +10,32 @@ from pathlib import Path
 import pytest
 
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.text.dates import DAY_MS
 from tests.cli.commands import Command
 from tests.polling import wait_until
 from tests.released.history import NEWEST_RULES_OF, RELEASED
 from tests.released.stored import ENGINES, MARKETS, facts_in, rewind_clocks, unpacked
 from tests.released.surface import answer_faults
 
+EXPIRY_MS = 4_073_068_799_999
+"""The expiry of the unmatched instruction that the earlier releases stored."""
+
 SHARE = "CNE100000007@CSDC"
 GROWING = frozenset({"height", "state_root"})
 """What differs where a chain goes on without trades."""
 ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), *((release, "pow") for release in RELEASED[1:])}
 """The other cases run each engine, and for each release one that can fork. All chains are always replayed."""
+
+
+def with_corrected_deadlines(answer):
+    """Releases made an affirmation due at its expiry. It is due at its settlement date's cut-off, 20 days earlier."""
+    if answer.get("schema") != "p2pledger.tasks/1":
+        return answer
+    lines = [
+        line | {"deadline_ms": line["deadline_ms"] - 20 * DAY_MS} if line["deadline_ms"] == EXPIRY_MS else line
+        for line in answer["lines"]
+    ]
+    return answer | {"lines": lines}
 
 
 @pytest.mark.slow
@@ -50,7 +65,7 @@ def test_a_stored_cluster_opens_and_settles_on(engine: str, release: str, tmp_pa
             now = p2pledger(*command.split(), *place).values
             if engine != "simplex":
                 told = {name: value for name, value in told.items() if name not in GROWING}
-            assert not list(answer_faults(told, now, command))
+            assert not list(answer_faults(with_corrected_deadlines(told), now, command))
 
         sent = p2pledger("tx", "transfer", "broker-2", "broker-1", SHARE, 30, *place)
         assert sent.values["reason"] == "ok", sent.talk

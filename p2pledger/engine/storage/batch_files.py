@@ -34,14 +34,14 @@ from zlib import crc32
 from p2pledger.engine import system
 from p2pledger.engine.storage.database import Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.files import BATCH_FILE_PREFIX, sync_directory
 from p2pledger.engine.storage.tables import BATCHES, CHAIN_FILE, META, Column, damage_error, from_u64, to_u64
 from p2pledger.primitives.chain.records import BatchRecord, Record
 from p2pledger.primitives.deferred import dataclass
 
 FILE_BYTES: int = 64 * 1_048_576
 """The size from which the next group begins a new file. Tests lower it."""
-FILE_PREFIX: Final = f"{CHAIN_FILE}-batches-"
+FILE_PREFIX: Final = BATCH_FILE_PREFIX
 FILE_PATTERN: Final = re.escape(FILE_PREFIX) + r"[0-9]{8,20}-[0-9a-f]{16}"
 
 _FILE_NAME: Final = re.compile(FILE_PATTERN)

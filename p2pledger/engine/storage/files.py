@@ -23,6 +23,7 @@ from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 
 __all__ = ["remove_durably", "sync_directory", "write_durably"]
 
+BATCH_FILE_PREFIX: Final = "chain.db-batches-"
 VOTES_FILE: Final = "votes.db"
 """A node's database of votes. Clients need the name to mark a directory as the original."""
 _OUTPUT_MODE: Final = 0o666

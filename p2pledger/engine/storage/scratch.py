@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.interruption import defer_interruption
-from p2pledger.engine.storage.batch_files import FILE_PREFIX
+from p2pledger.engine.storage.files import BATCH_FILE_PREFIX
 
 SCRATCH_PREFIX: Final = ".p2pledger-scratch-"
 SCRATCH_HINT: Final = "Make room on the disk, or set TMPDIR to a disk with room"
@@ -42,7 +42,7 @@ def total_bytes(paths: Iterable[Path]) -> int:
 
 def database_bytes(directory: Path) -> int:
     """Return the size of a store's databases and their logs, which a temporary copy needs."""
-    return total_bytes(path for path in directory.glob("*.db*") if not path.name.startswith(FILE_PREFIX))
+    return total_bytes(path for path in directory.glob("*.db*") if not path.name.startswith(BATCH_FILE_PREFIX))
 
 
 def missing_mib(directory: Path, needed_bytes: int) -> int:

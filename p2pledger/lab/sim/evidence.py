@@ -215,8 +215,6 @@ class Evidence:
     """The (transaction, height) pairs that Byzantine nodes reported to clients as final."""
     reached: Counter[str] = field(default_factory=Counter)
     """How often the run reached each "fault: KIND", "recovery: PATH", "operation: NAME" and so on."""
-    genesis_root: bytes = b""
-    """The root of the first state, if an application has written rows that the reference ledger does not know."""
     is_modelled: bool = True
     """Whether the reference ledger models the run's operations.
 
@@ -225,6 +223,8 @@ class Evidence:
     readings: list[ClockReading] = field(default_factory=list)
     restarts: list[Restart] = field(default_factory=list)
     audits: list[StoreAudit] = field(default_factory=list)
+    genesis_root: bytes = b""
+    """The root of the first state, if an application has written rows that the reference ledger does not know."""
 
     def queue_peak(self, place: str, size_bytes: int, limit_bytes: int) -> None:
         known = self.queues.get(place)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.features.settlement.barred_sides import barred_side
-from p2pledger.market.features.settlement.fails.penalties import note_fail
+from p2pledger.market.features.settlement.fails.penalties import note_obstacle
 from p2pledger.market.features.settlement.obstacles import (
     CapRefused,
     CycleRefused,
@@ -45,7 +45,7 @@ def record_failure(
     if row.is_agreed:
         put_obstacle(books, identifier, obstacle, removal)
     if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
-        note_fail(books, place, identifier, row, obstacle)
+        note_obstacle(books, place, identifier, row, obstacle)
     row = with_due(books, identifier, row, DueKind.RECYCLE, review_ms)
     return replace(row, reason=obstacle.reason, rule=obstacle.rule)
 

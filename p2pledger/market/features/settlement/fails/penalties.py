@@ -50,6 +50,7 @@ from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     InstructionRow,
+    IsoReason,
     LegRow,
     legs_of,
     participants_of,
@@ -73,7 +74,20 @@ __all__ = ["assess_penalties", "note_fail", "note_part"]
 _YEAR_DAYS: Final = 360
 
 
-def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle) -> None:
+def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
+    """Fine the deliverer of the short leg, or else the holders if there are any, as before rules version 9."""
+    if short_leg is None:
+        obstacle = Obstacle(ObstacleKind.HOLD, IsoReason.NONE, "")
+    else:
+        obstacle = Obstacle(
+            ObstacleKind.UNITS, IsoReason.NONE, "", short_leg, legs_of(books, identifier)[short_leg].giver
+        )
+    note_obstacle(books, place, identifier, row, obstacle)
+
+
+def note_obstacle(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle
+) -> None:
     """After a failed attempt, replace today's pending penalties by those of the obstacle's owners."""
     rules = fail_rules_of(books, row.calendar)
     if rules is None or row.affirmed != row.participants:

@@ -22,8 +22,6 @@ from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.fails.settings import open_day
 from p2pledger.market.features.settlement.legacy.waiting import has_parts_left, list_for_retry
 from p2pledger.market.features.settlement.obstacles import (
-    Obstacle,
-    ObstacleKind,
     iso_reason_of,
     short_leg_of,
     unfunded_leg_of,
@@ -41,7 +39,7 @@ from p2pledger.market.features.settlement.queue.listing import (
 )
 from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.queue.turns import after_cycle_ms
-from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, LegRow, legs_of, with_due
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -59,22 +57,9 @@ def list_failure(
     else:
         again_ms = list_for_retry(books, place, identifier, row, short_leg_of(refusal))
     if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
-        note_penalties(books, place, identifier, row, short_leg_of(refusal))
+        note_fail(books, place, identifier, row, short_leg_of(refusal))
     row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
     return replace(row, reason=iso_reason_of(refusal, is_locked=row.is_locked), rule=refusal.rule)
-
-
-def note_penalties(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
-) -> None:
-    """Fine the deliverer of the short leg, or else the holders if there are any."""
-    if short_leg is None:
-        obstacle = Obstacle(ObstacleKind.HOLD, IsoReason.NONE, "")
-    else:
-        obstacle = Obstacle(
-            ObstacleKind.UNITS, IsoReason.NONE, "", short_leg, legs_of(books, identifier)[short_leg].giver
-        )
-    note_fail(books, place, identifier, row, obstacle)
 
 
 def may_settle_gross(books: Books, market: MarketRow, accounts: set[bytes]) -> bool:
@@ -90,7 +75,7 @@ def list_between_cycles(
     if (short_leg := short_leg_of(refusal)) is not None:
         _enqueue_fail(books, attempted, identifier, row, short_leg)
     elif refusal.reason is not Reason.TOO_EARLY:
-        note_penalties(books, attempted, identifier, row, None)
+        note_fail(books, attempted, identifier, row, None)
 
 
 def _enqueue_fail(

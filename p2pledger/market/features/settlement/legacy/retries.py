@@ -7,7 +7,8 @@ from itertools import islice
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.markets import market_of
-from p2pledger.market.features.settlement.legacy.queueing import may_settle_gross, note_penalties
+from p2pledger.market.features.settlement.fails.penalties import note_fail
+from p2pledger.market.features.settlement.legacy.queueing import may_settle_gross
 from p2pledger.market.features.settlement.legacy.waiting import (
     MAX_SAMPLED,
     Waiting,
@@ -81,7 +82,7 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
             if (short_leg := short_leg_of(refusal)) is not None:
                 wait_for_units(books, attempted, identifier, row, short_leg)
             elif refusal.reason is not Reason.TOO_EARLY:  # Units are no longer the obstacle, and nothing will retry.
-                note_penalties(books, attempted, identifier, row, None)
+                note_fail(books, attempted, identifier, row, None)
     for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
         schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
     return len(legs)
