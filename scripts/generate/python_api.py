@@ -407,8 +407,13 @@ with sync.Cluster(1, seed=7) as cluster:
     }
     today = date.today()
     outcomes = ledger.enter_sides(
-        sales, by="broker-1", seller="broker-1", security="CND100000017@CSDC", money="CNY@ICBC",
-        trade_day=today, settle_day=today + timedelta(days=2),
+        sales,
+        by="broker-1",
+        seller="broker-1",
+        security="CND100000017@CSDC",
+        money="CNY@ICBC",
+        trade_day=today,
+        settle_day=today + timedelta(days=2),
     )
     print([outcome.check().made for outcome in outcomes])
 ```
