@@ -44,6 +44,8 @@ def _libc_function(name: str) -> Any:
 
 MEMORY_DISK: Final = Path("/dev/shm")
 """A folder that is held in memory, if it exists."""
+DEVICE_FOLDERS: Final = (Path("/dev"), Path("/dev/fd"), Path("/proc/self/fd"))
+"""Their entries, such as /dev/stdout, may lead to a regular file that another process holds open."""
 _AT_FDCWD, _STATX_BTIME, _STATX_BYTES = -100, 0x800, 256
 _BIRTH_TIME_SLICE: Final = slice(80, 92)
 """Seconds and nanoseconds in ``struct statx``, whose layout is the same on all processors."""

@@ -27,8 +27,6 @@ BATCH_FILE_PREFIX: Final = "chain.db-batches-"
 VOTES_FILE: Final = "votes.db"
 """A node's database of votes. Clients need the name to mark a directory as the original."""
 _OUTPUT_MODE: Final = 0o666
-_DEVICE_FOLDERS: Final = (Path("/dev"), Path("/dev/fd"), Path("/proc/self/fd"))
-"""Their entries, such as /dev/stdout, may lead to a regular file that another process holds open."""
 _IRREPLACEABLE_ERRORS: Final = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.ENAMETOOLONG)
 
 
@@ -110,7 +108,7 @@ def write_output(path: Path, data: bytes) -> None:
     Links are followed, and a replaced file keeps its mode. A pipe, a device, or a file whose folder refuses the
     replacement is written in place.
     """
-    is_stream = path.absolute().parent in _DEVICE_FOLDERS or (path.exists() and not path.is_file())
+    is_stream = path.absolute().parent in system.DEVICE_FOLDERS or (path.exists() and not path.is_file())
     if not is_stream and (not path.exists() or os.access(path, os.W_OK)):
         try:
             old_mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else None
