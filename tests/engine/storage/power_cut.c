@@ -9,6 +9,7 @@
  *     T name number       cut or grown to      S name               synced (file, or "" for the directory itself)
  *     R name data         renamed to data      U name               removed
  *
+ * A file without a name (O_TMPFILE) is recorded as "/" and its descriptor, and the link that names it as a rename.
  * Names are relative to the directory. Shared memory (-shm) is left out: SQLite rebuilds it. The process acknowledges
  * commits by writing to its standard output; such a write becomes A with the data.
  */
@@ -94,9 +95,14 @@ static int opened(int file, const char *path, int flags, int existed) {
     char *name = relative(path);
     if (!name) return file;
     if (file >= MOST_FILES) give_up("too many files");
+    int is_unnamed = (flags & O_TMPFILE) == O_TMPFILE;
+    if (is_unnamed) {
+        free(name);
+        if (asprintf(&name, "/%d", file) < 0) give_up("no memory");
+    }
     free(names[file]);
     names[file] = name;
-    if (!existed && (flags & O_CREAT)) record('C', name, 0, "", 0);
+    if (is_unnamed || (!existed && (flags & O_CREAT))) record('C', name, 0, "", 0);
     else if (flags & O_TRUNC) record('T', name, 0, "", 0);
     return file;
 }
@@ -207,6 +213,17 @@ int rename(const char *from, const char *to) {
     }
     free(old);
     free(new);
+    return result;
+}
+
+int linkat(int from_place, const char *from, int to_place, const char *to, int flags) {
+    REAL(int, linkat, int, const char *, int, const char *, int);
+    int result = real(from_place, from, to_place, to, flags), file;
+    if (result != 0 || sscanf(from, "/proc/self/fd/%d", &file) != 1 || !name_of(file)) return result;
+    char *new = relative(to);
+    if (new) record('R', names[file], 0, new, strlen(new));
+    free(names[file]);
+    names[file] = new;
     return result;
 }
 

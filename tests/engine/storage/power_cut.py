@@ -150,4 +150,5 @@ class Disk:
         moments = [self.certain, *self.pending]
         names = {"nothing": moments[0], "some": chance.choice(moments), "everything": moments[-1]}[arrived]
         for name, file in names.items():
-            (directory / name).write_bytes(file.after(arrived, chance))
+            if not name.startswith("/"):  # A file without a name vanishes.
+                (directory / name).write_bytes(file.after(arrived, chance))
