@@ -26,7 +26,7 @@ def check_conservation(evidence: Evidence, history: History) -> list[str]:
         digests = unpack(evidence.blocks[page.block])[1]
         counted: set[bytes] = set()
         for batch in digests:
-            for body, _ in unpack(evidence.batches[batch])[0][5]:
+            for body, *_ in unpack(evidence.batches[batch])[0][5]:
                 name = identifier_of(body)
                 if (name, 0) not in done or name in counted or name in evidence.business:
                     continue
