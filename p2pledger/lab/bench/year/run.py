@@ -10,7 +10,7 @@ import shutil
 import time
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from heapq import merge
 from itertools import chain
 from operator import itemgetter
@@ -200,6 +200,7 @@ class _Year:
         assert trade is not None
         party = genesis_account_id(trade.seller)
         transfer = Transfer(party, genesis_account_id(trade.buyer), MONEY, 1)
+        new_side = replace(trade.sale, reference="", own_reference="unsent")
         values: dict[str, Value] = {
             **dict.fromkeys(("party", "subject", "reader", "account", "member", "who", "by"), party),
             "venue": genesis_account_id(VENUE),
@@ -208,11 +209,12 @@ class _Year:
             "market": NETTED,
             "instruction": trade.sale.id,
             **dict.fromkeys(("instructions", "records"), (trade.sale.id,)),
-            "accounts": (party,),
+            **dict.fromkeys(("accounts", "identifiers"), (party,)),
             "reference": trade.sale.reference,
             "repo": self.business.last_repo,
             "operation": Transfer.code,
             "operations": (encode(transfer.values()),),
+            "side_answers.operations": (encode(new_side.values()),),
             **dict.fromkeys(("program_simulation.operation", "program_trace.operation"), encode(transfer.values())),
             "height": height,
             "limit": _PAGE,
