@@ -17,7 +17,7 @@ from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import PostDraft
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.governance import PortAccount
-from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, PostCover
 from p2pledger.primitives.market.orders import Order, Power
@@ -154,6 +154,14 @@ def plant(directory: Path, secrets: Secrets, *, is_closed: bool = True, **parame
         NovateRepo(repo.id, CAROL),
         PortAccount(VAULT, CAROL, Policy.of(key("carol").public_key)),
         SetLimit(account("icbc"), account("broker"), LimitKind.CREDIT, CASH, 1),
+        replace(
+            trade("FAILING", swap(CAROL, account("alice"), 1)),
+            by=CAROL,
+            origin=Origin.PARTY,
+            counterparty=account("alice"),
+            reference=VARIANTS[0].reference,
+            own_reference="PROBE",
+        ),
     ]
     identifiers = {kind: [each.id for each in some] for kind, some in records.items()}
     return Planted(

@@ -48,6 +48,11 @@ OF_THE_MACHINE = {"/status", "/network"}
 NOT_PLANTED = ("/transactions/{id}", "/records/{record}", "/views/fail_rules")
 """``tests/services/web/test_tokens.py`` and ``tests/market/index/test_record_proofs.py`` ask the first two.
 The third is public."""
+OF_APPLICATIONS = (
+    *("/application", "/application/events", "/application/queries/{method}", "/application/results/{id}"),
+    *("/views/application", "/views/application_events", "/views/application_query", "/views/application_result"),
+)
+"""This market's genesis names no application."""
 
 
 @pytest.fixture(scope="module")
@@ -80,6 +85,8 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "max_age": [],
         "only": ["breaks"],
         "accounts": accounts,
+        "identifiers": [*accounts, *every],
+        **dict.fromkeys(("method", "arguments", "start", "is_keyed", "after_number"), ()),
         "assets": [asset_text(BOND)],
         "instructions": records["instruction"],
         "drafts": records["draft"],
@@ -202,7 +209,7 @@ def test_a_regulator_finds_every_secret_by_the_same_questions(networks: list[Pla
     asked, answered = (
         {question.split()[0] for question in some} for some in (found, [q for q in found if found[q][0] in "[{"])
     )
-    assert asked - answered == {*NOT_PLANTED}
+    assert asked - answered == {*NOT_PLANTED, *OF_APPLICATIONS}
     assert '"alice"' in found["/views/explain " + str({"who": VAULT.hex(), "operation": "1"})]
     for mark in (HIDDEN.hex(), VARIANTS[0].reference, str(VARIANTS[0].units)):
         assert sum(mark in text for text in found.values()) > 20
