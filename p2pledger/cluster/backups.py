@@ -170,7 +170,7 @@ def restore(
 ) -> tuple[Institution, int]:
     """Restore a backup into a new directory with a new node key. Return the institution and its final height.
 
-    Raises BadConfiguration ``bad_backup`` or DamagedStore, and then leaves the directory empty.
+    Raises BadConfiguration ``bad_backup`` or DamagedStore, and then leaves the directory empty or absent.
     """
     with _open_backup(path):  # A mistyped file must change nothing.
         pass

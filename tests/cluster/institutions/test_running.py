@@ -270,5 +270,5 @@ def test_a_bad_backup_leaves_nothing_behind(market: Market) -> None:
     for data in bad:
         backup.write_bytes(data)
         assert market.tried("new", "node", "restore", backup, "--json").values["code"] == "bad_backup"
-        assert list((market.home / "new").iterdir()) == []
+        assert list((market.home / "new").glob("*")) == []  # An unreadable file does not even create the directory.
     assert not (market.home / "outside").exists()
