@@ -12,7 +12,8 @@ at the first that is not due. The settled ones come from their index, and the ot
 whole table is read once, for the cancellations that have no such row, and whenever the index is unusable.
 
 From rules version 9 on, a block's budget is small, so that live trades hardly wait for it. It grows with the age of the
-round and with the rows that arrive, so the sweep keeps up with any sustained load (``block_budget``).
+round and with the rows that arrive, so the sweep keeps up with a sustained load. However old a round is, the budget
+stays below a ceiling: catching up is never urgent (``block_budget``).
 
 The sweep comes before the scheduled tasks, so a retired row is a row of the parent block's state: nothing can change
 and leave in the same block. It is no task, uses none of their budget, and is never a backlog.
@@ -58,15 +59,17 @@ from p2pledger.primitives.text.dates import DAY_MS
 BUDGET: Final = 8_192
 """The cost budget of one block's retention sweep, where a row that the compiled core reads costs 1.
 
-The last row may exceed it. From rules version 9 on, this only caps the part that does not depend on new rows.
+The last row may exceed it. From rules version 9 on, this is the ceiling of a block that follows no new rows.
 """
 FIRST_BUDGET: Final = 1_024
 """The budget at the start of a round, and its growth in each hour: about 40 settled trades."""
 _BUDGET_PER_NEW_ROW: Final = 16
-"""What each new row adds for each hour of a round's age. Retiring one side of a settled trade costs about 13."""
+"""What each new row adds to the ceiling, and to the budget for each hour of a round's age.
+
+A settled trade adds about three rows, and retiring it costs about 25. So at the ceiling, a block retires two trades for
+each new one.
+"""
 _HOUR_MS: Final = 3_600_000
-_MAX_AGE_MS: Final = 16 * _HOUR_MS
-"""At this age a new row pays for a record that Python retires."""
 _FAULT_COST: Final = BUDGET // 16
 _MIN_INTERVAL_MS: Final = _HOUR_MS
 _MAX_CALENDARS: Final = 256
@@ -111,9 +114,9 @@ def _plan(state: Readable, parameters: Parameters, place: BlockContext | None = 
 
 def block_budget(age_ms: int, new_rows: int) -> int:
     """Return the sweep's budget under rules version 9, from the round's age and the rows added since its last block."""
-    age_ms = min(age_ms, _MAX_AGE_MS)
-    fixed = min(BUDGET, FIRST_BUDGET + FIRST_BUDGET * age_ms // _HOUR_MS)
-    return fixed + _BUDGET_PER_NEW_ROW * new_rows * age_ms // _HOUR_MS
+    for_new_rows = _BUDGET_PER_NEW_ROW * new_rows
+    growth = (FIRST_BUDGET + for_new_rows) * age_ms // _HOUR_MS
+    return min(FIRST_BUDGET + growth, BUDGET + for_new_rows)
 
 
 def _count_rows(branch: core.Branch, kinds: Sequence[Retention]) -> int:

@@ -12,12 +12,12 @@ from p2pledger.market.sweep import BUDGET, FIRST_BUDGET, block_budget
 from tests.market.features.retention.swept_market import enter, market, remaining, write
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, account
 
-TRADE_COST = 25
+TRADE_COST, CANCELLATION_COST = 25, 224
 
 
 @pytest.mark.parametrize(
     ("hours", "new_rows", "budget"),
-    [(0, 0, 1_024), (0, 9_999, 1_024), (0.5, 100, 2_336), (7, 0, 8_192), (99, 0, 8_192), (99, 10, 10_752)],
+    [(0, 0, 1_024), (0, 9_999, 1_024), (0.5, 100, 2_336), (7, 0, 8_192), (99, 0, 8_192), (99, 10, 8_352)],
 )
 def test_the_budget_grows_with_the_age_of_the_round(hours, new_rows, budget):
     assert block_budget(int(hours * HOUR_MS), new_rows) == budget
@@ -42,6 +42,23 @@ def test_a_burst_of_trades_does_not_pay_for_a_young_round():
     assert remaining(world) & old
 
 
+@pytest.mark.parametrize("backlog", ["settled", "cancelled"])
+@pytest.mark.parametrize("stopped_hours", [16, 100])
+def test_after_a_long_stop_a_block_retires_little_more_than_the_last_one_entered(monkeypatch, backlog, stopped_hours):
+    monkeypatch.setattr(sweep, "FIRST_BUDGET", 32)
+    monkeypatch.setattr(sweep, "BUDGET", 256)
+    world = market(9, retention_days=1)
+    world.checked = False
+    old = set(enter(world, backlog, 120))
+    world.now_ms += DAY_MS
+    world.block()
+    world.now_ms += stopped_hours * HOUR_MS
+    enter(world, "settled", 10)
+    cost = world.outcome([]).due.swept.cost
+    assert 256 + 10 * TRADE_COST < cost < 256 + 3 * 10 * TRADE_COST + CANCELLATION_COST
+    assert remaining(world) & old
+
+
 def test_a_round_continues_across_the_upgrade(monkeypatch):
     monkeypatch.setattr(sweep, "BUDGET", 100)
     world = market(8, retention_days=1)
@@ -55,12 +72,13 @@ def test_a_round_continues_across_the_upgrade(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("kind", "rules_version", "keeps_up"),
-    [("settled", 9, True), ("cancelled", 9, True), ("settled", 8, False)],
+    ("kind", "rules_version", "ceiling", "keeps_up"),
+    [("settled", 9, 64, True), ("cancelled", 9, BUDGET, True), ("settled", 8, 64, False)],
 )
-def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_version, keeps_up):
-    """Every block enters more than the fixed budget retires, and no empty block helps."""
-    monkeypatch.setattr(sweep, "BUDGET", 64)
+def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_version, ceiling, keeps_up):
+    """Every block enters more than the budget without new rows retires, and no empty block helps."""
+    monkeypatch.setattr(sweep, "FIRST_BUDGET", 4)
+    monkeypatch.setattr(sweep, "BUDGET", ceiling)
     world, counts = market(rules_version, retention_days=1), []
     world.checked = False
     for _ in range(8):
@@ -73,7 +91,7 @@ def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_vers
 
 def test_records_that_are_no_instructions_keep_up_too(monkeypatch):
     """Python reads all crossings in each pass, and retires one at seven times the cost of a side."""
-    monkeypatch.setattr(sweep, "BUDGET", 64)
+    monkeypatch.setattr(sweep, "FIRST_BUDGET", 4)
     world, counts = market(9, retention_days=1), []
     world.checked = False
     for _ in range(12 * 8):
