@@ -397,11 +397,11 @@ def freezes(market: Market, brokers: Sequence[bytes] = BROKERS) -> None:
 
 def debts(market: Market) -> None:
     """Let each broker owe units of the asset that nobody trades."""
-    place = BlockContext(market.last.height, market.now_ms, market.spec, NEWEST_RULES)
+    block = BlockContext(market.last.height, market.now_ms, market.spec, NEWEST_RULES)
     with market.state.branch() as branch:
         rows = Books(branch)
         for broker in BROKERS:
-            owe(rows, place, broker, COURT, UNTRADED, 5, DebtCause.PENALTY, bytes(32))
+            owe(rows, block, broker, COURT, UNTRADED, 5, DebtCause.PENALTY, bytes(32))
         rows.post(branch)
         market.state = branch.commit()
 

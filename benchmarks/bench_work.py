@@ -127,7 +127,7 @@ def fastest_us(run: Callable[[], object]) -> int:
     return min(once() for _ in range(3))
 
 
-def executed(version: core.Version, place: BlockContext, data: bytes) -> core.Version:
+def executed(version: core.Version, block: BlockContext, data: bytes) -> core.Version:
     """The state after one encoded operation, read, judged and hashed as in a block."""
     operation = read_operation(decode(data, limit_bytes=len(data), what="operation"))
     rule = RULES[type(operation)]
@@ -135,8 +135,8 @@ def executed(version: core.Version, place: BlockContext, data: bytes) -> core.Ve
         books = Books(branch)
         for signer in rule.must_sign(books, operation):
             books.account(signer)
-        DueBudget(1).take(books, operation, 0, place.rules_version)
-        rule.execute(books, operation, place)
+        DueBudget(1).take(books, operation, 0, block.rules_version)
+        rule.execute(books, operation, block)
         books.post(branch)
         version = branch.commit()
         version.root()
@@ -145,14 +145,14 @@ def executed(version: core.Version, place: BlockContext, data: bytes) -> core.Ve
 
 def timed(stage: Stage | World, operations: Sequence[Operation], *, must_succeed: bool = False) -> list[Case]:
     """Operations one after the other, on a copy of the stage's state."""
-    place = BlockContext(stage.height + 1, stage.now_ms + 1, stage.spec, stage.rules_version)
+    block = BlockContext(stage.height + 1, stage.now_ms + 1, stage.spec, stage.rules_version)
     version, cases = stage.version, []
     for operation in operations:
         name, data = operation_name(type(operation)), encode(operation.values())
         fixed, by_byte = struct.unpack_from(">II", COSTS, 8 * operation.code)
-        large = DueBudget(1).take(Books(version), operation, 0, place.rules_version)
+        large = DueBudget(1).take(Books(version), operation, 0, block.rules_version)
         charged = fixed + by_byte * len(data) + SCHEDULED_TASK_WORK * large
-        run = partial(executed, version, place, data)
+        run = partial(executed, version, block, data)
         cases.append(Case(name, fastest_us(run), charged, len(data)))
         before, version = version, run()
         assert version is not before or not must_succeed, f"{name} was refused"

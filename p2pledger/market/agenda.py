@@ -95,51 +95,51 @@ _RELEASING: Final = frozenset({DueKind.REORGANISE, DueKind.PAY_HOLDERS, DueKind.
 """The kinds of task whose completion may unblock a record date that was waiting to be processed."""
 
 
-def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> ScheduledTasksResult:
+def run_due(branch: core.Branch, block: BlockContext, *, in_bulk: bool = True) -> ScheduledTasksResult:
     """Retire finished records, and run the tasks that are due at the block's time.
 
     With ``in_bulk``, the compiled core runs the simple tasks.
     """
-    swept = run_sweep(branch, place, in_bulk=in_bulk)
-    done = _run_tasks(branch, place, in_bulk)
+    swept = run_sweep(branch, block, in_bulk=in_bulk)
+    done = _run_tasks(branch, block, in_bulk)
     return replace(done, faults=swept.faults + done.faults, swept=swept) if swept.cost else done
 
 
-def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> ScheduledTasksResult:
-    run = _Run(branch, place, in_bulk and is_compiled(branch))
+def _run_tasks(branch: core.Branch, block: BlockContext, in_bulk: bool) -> ScheduledTasksResult:
+    run = _Run(branch, block, in_bulk and is_compiled(branch))
     books = Books(branch)
-    if begin_matching_upgrade(books, place):  # Also in a stop, which a transaction of this block may end.
-        upgrade_penalties(books, place)
+    if begin_matching_upgrade(books, block):  # Also in a stop, which a transaction of this block may end.
+        upgrade_penalties(books, block)
         books.post(branch)
         books = Books(branch)
-    if begin_terms_upgrade(books, place):
+    if begin_terms_upgrade(books, block):
         books.post(branch)
         books = Books(branch)
     if (stop := current_stop(books)) is not None:
-        has_ended = stop.until_ms < place.time_ms
-        is_resumed = has_ended and resume_market(books, place, stop)
+        has_ended = stop.until_ms < block.time_ms
+        is_resumed = has_ended and resume_market(books, block, stop)
         books.post(branch)
         if not is_resumed:
-            return _run_in_stop(branch, place, run, is_resuming=has_ended)
+            return _run_in_stop(branch, block, run, is_resuming=has_ended)
     waited_since_ms = next_due_ms(branch)  # Before this block schedules tasks at earlier times.
     run.open_block()
     books = Books(branch)
-    schedule_reindexing(books, place)
-    schedule_review(books, place)
+    schedule_reindexing(books, block)
+    schedule_review(books, block)
     if not books.is_empty(Table.ORDERS_OVER):
-        begin_summing(books, place)  # For orders of an earlier rules version.
+        begin_summing(books, block)  # For orders of an earlier rules version.
     books.post(branch)
-    budget = place.spec.parameters.due_per_block
+    budget = block.spec.parameters.due_per_block
     spent = 0
     first_due_ms = next_due_ms(branch)
-    is_idle = first_due_ms is None or first_due_ms > place.time_ms
+    is_idle = first_due_ms is None or first_due_ms > block.time_ms
     if is_idle and not run.told and not run.dropped and not run.faults and backlog_of(books) is None:
         return NO_TASKS_RUN
-    if _is_paused(branch, place):
+    if _is_paused(branch, block):
         spent = budget
     while spent < budget and not run.is_paused:
         if in_bulk:
-            cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)
+            cost, settled = branch.settle_due(block.height, block.time_ms, budget - spent, block.rules_version)
             if cost:
                 run.told.append(MovedInBulk(settled))
                 spent += cost
@@ -149,34 +149,34 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> Sched
             break
         key = page[0][0]
         item = DueItem.of(key)
-        if item.time_ms > place.time_ms:
+        if item.time_ms > block.time_ms:
             break
         branch.delete(Table.DUE, key)
         spent += run.task(item)
         spent += run.end_released_dates(item)
-    if place.has(Gate.NO_FAULT_NO_PENALTY):
+    if block.has(Gate.NO_FAULT_NO_PENALTY):
         books = Books(branch)
-        note_block(books, place, waited_since_ms, next_due_ms(branch))
+        note_block(books, block, waited_since_ms, next_due_ms(branch))
         books.post(branch)
     return ScheduledTasksResult(
-        spent, tuple(run.dropped), tuple(run.told), tuple(run.faults), defers_transactions=_is_paused(branch, place)
+        spent, tuple(run.dropped), tuple(run.told), tuple(run.faults), defers_transactions=_is_paused(branch, block)
     )
 
 
-def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resuming: bool) -> ScheduledTasksResult:
+def _run_in_stop(branch: core.Branch, block: BlockContext, run: _Run, *, is_resuming: bool) -> ScheduledTasksResult:
     """Run the tasks that are allowed during a market-wide stop, and postpone the others.
 
     With ``is_resuming``, postponed tasks are being put back into the queue, and no task runs.
     """
     run.open_block()
-    budget, is_paused = place.spec.parameters.due_per_block, _is_paused(branch, place)
+    budget, is_paused = block.spec.parameters.due_per_block, _is_paused(branch, block)
     spent = budget if is_resuming or is_paused else 0
     while spent < budget and not run.is_paused and (page := branch.scan(Table.DUE, limit=1)):
         item = DueItem.of(page[0][0])
-        if item.time_ms > place.time_ms:
+        if item.time_ms > block.time_ms:
             break
         branch.delete(Table.DUE, page[0][0])
-        if item.kind in OPEN_TASKS or _is_converting(Books(branch), place, item):
+        if item.kind in OPEN_TASKS or _is_converting(Books(branch), block, item):
             spent += run.task(item)
             spent += run.end_released_dates(item)
         else:
@@ -185,23 +185,23 @@ def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resu
     return ScheduledTasksResult(spent, (), tuple(run.told), tuple(run.faults), defers_transactions=is_paused)
 
 
-def _is_converting(books: Books, place: BlockContext, item: DueItem) -> bool:
+def _is_converting(books: Books, block: BlockContext, item: DueItem) -> bool:
     """Return whether the task continues a reorganisation that has begun to convert holdings.
 
     Such a task runs even during a market-wide stop. Otherwise the asset's register would stay closed, and refuse
     operations that a stop allows.
     """
-    is_task = item.kind is DueKind.REORGANISE and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
+    is_task = item.kind is DueKind.REORGANISE and block.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
     return is_task and conversion_of(books, item.reference) is not None
 
 
-def awaited_register(before: Books, books: Books, place: BlockContext, item: DueItem) -> bytes | None:
+def awaited_register(before: Books, books: Books, block: BlockContext, item: DueItem) -> bytes | None:
     """Return the asset whose closed register a task must wait for, or None if the task need not wait.
 
     The writes of a task that must wait are discarded. ``before`` is the state before the task. Before rules version 6
     the asset is not identified, and the result is empty bytes.
     """
-    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    if not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return b"" if must_wait(books) else None
     if not (closed := sorted(books.assets_read(AssetFlag.CLOSED))):
         return None
@@ -226,8 +226,8 @@ def _first_due_ms(books: Books, item: DueItem) -> int:
     return item.time_ms
 
 
-def _is_paused(branch: core.Branch, place: BlockContext) -> bool:
-    return place.has(Gate.PAGED_RECORD_DATES) and is_record_date_overdue(Books(branch), place)
+def _is_paused(branch: core.Branch, block: BlockContext) -> bool:
+    return block.has(Gate.PAGED_RECORD_DATES) and is_record_date_overdue(Books(branch), block)
 
 
 class _Run:
@@ -236,15 +236,15 @@ class _Run:
     ``core_declines`` means that the compiled core has already been offered each task, and has left it to Python.
     """
 
-    def __init__(self, branch: core.Branch, place: BlockContext, core_declines: bool) -> None:
-        self._branch, self._place, self._core_declines = branch, place, core_declines
+    def __init__(self, branch: core.Branch, block: BlockContext, core_declines: bool) -> None:
+        self._branch, self._block, self._core_declines = branch, block, core_declines
         self.is_paused = False
         self.told: list[object] = []
         self.dropped: list[DueItem] = []
         self.faults: list[Fault] = []
 
     def _post(self, books: Books) -> None:
-        reserve_returned(books, self._place, books.report_entries)
+        reserve_returned(books, self._block, books.report_entries)
         books.post(self._branch)
         self.told += books.report_entries
 
@@ -252,17 +252,17 @@ class _Run:
         """Advance the proposals and end the record dates that are due. Their timers are not in the task queue."""
         books = Books(self._branch)
         try:
-            progress.advance_proposals(books, self._place)
-            end_record_dates(books, self._place)
+            progress.advance_proposals(books, self._block)
+            end_record_dates(books, self._block)
             self._post(books)
         except Exception as error:
-            joint = contain(error, self._place, "timers", b"")
+            joint = contain(error, self._block, "timers", b"")
         else:
             return
-        for timer in progress.reached_timers(Books(self._branch), self._place):
+        for timer in progress.reached_timers(Books(self._branch), self._block):
             self._proposal(timer)
         books = Books(self._branch)
-        progress.request_next_block(books, self._place)
+        progress.request_next_block(books, self._block)
         self._end_dates_singly(books, joint)
 
     def end_released_dates(self, item: DueItem) -> int:
@@ -270,22 +270,22 @@ class _Run:
 
         If overdue record dates remain, no further task runs in this block.
         """
-        if item.kind not in _RELEASING or not _is_paused(self._branch, self._place):
+        if item.kind not in _RELEASING or not _is_paused(self._branch, self._block):
             return 0
         books, cost = Books(self._branch), 0
-        if self._place.has(Gate.EVENTS_IN_DATE_ORDER):
+        if self._block.has(Gate.EVENTS_IN_DATE_ORDER):
             try:
-                cost = end_record_dates(books, self._place)
+                cost = end_record_dates(books, self._block)
                 self._post(books)
             except Exception as error:
-                self._end_dates_singly(Books(self._branch), contain(error, self._place, "timers", b""))
-            self.is_paused = _is_paused(self._branch, self._place)
+                self._end_dates_singly(Books(self._branch), contain(error, self._block, "timers", b""))
+            self.is_paused = _is_paused(self._branch, self._block)
         else:
             self.is_paused = item.kind is DueKind.REORGANISE
         return cost
 
     def _end_dates_singly(self, books: Books, joint: Fault) -> None:
-        record_dates = detach_record_dates(books, self._place)
+        record_dates = detach_record_dates(books, self._block)
         self._post(books)
         for item in record_dates:
             self.task(item)
@@ -294,38 +294,38 @@ class _Run:
     def _proposal(self, timer: bytes) -> None:
         books = Books(self._branch)
         try:
-            progress.advance_timer(books, self._place, timer)
+            progress.advance_timer(books, self._block, timer)
             books.encode_rows()
         except Exception as error:
-            self.faults.append(contain(error, self._place, "proposal", timer[9:17]))
+            self.faults.append(contain(error, self._block, "proposal", timer[9:17]))
             books = Books(self._branch)
-            progress.fail_proposal(books, self._place, timer)
+            progress.fail_proposal(books, self._block, timer)
         self._post(books)
 
     def task(self, item: DueItem, *, in_bulk: bool = True) -> int:
         """Run a task that has left the queue, and return its cost."""
-        books, place = TaskBooks(self._branch, uses_core=in_bulk and self._core_declines), self._place
+        books, block = TaskBooks(self._branch, uses_core=in_bulk and self._core_declines), self._block
         try:
-            cost = max(1, HANDLERS[item.kind](books, place, item.reference))
+            cost = max(1, HANDLERS[item.kind](books, block, item.reference))
             books.encode_rows()
         except Exception as error:
             if books.used_core and (isinstance(error, Refused) or is_rule_fault(error)):
                 return self._by_rule_alone(item, books)
             if isinstance(error, Refused) or is_rule_fault(error):
-                if (asset := awaited_register(Books(self._branch), books, place, item)) is not None:
+                if (asset := awaited_register(Books(self._branch), books, block, item)) is not None:
                     return self.postpone(item, 1, asset)
-            if isinstance(error, Refused) and not place.has(Gate.FAULTS_ARE_CONTAINED):
+            if isinstance(error, Refused) and not block.has(Gate.FAULTS_ARE_CONTAINED):
                 self.dropped.append(item)
                 return 1
             is_final = self._core_declines or not (item.kind in BULK_TASKS or books.has_runs)
-            self.faults.append(contain(error, place, item.kind.name.lower(), item.reference, is_final=is_final))
+            self.faults.append(contain(error, block, item.kind.name.lower(), item.reference, is_final=is_final))
             books = TaskBooks(self._branch, uses_core=False)
-            cost = -(-place.spec.parameters.due_per_block // _MAX_FAULTS)
-            park(books, item, Parked(place.height, place.time_ms, _parties_or_none(books, item)))
-            if item.kind is DueKind.RECORD_DATE and place.has(Gate.EVENTS_IN_DATE_ORDER):
-                _hold_if_possible(books, place, item)
+            cost = -(-block.spec.parameters.due_per_block // _MAX_FAULTS)
+            park(books, item, Parked(block.height, block.time_ms, _parties_or_none(books, item)))
+            if item.kind is DueKind.RECORD_DATE and block.has(Gate.EVENTS_IN_DATE_ORDER):
+                _hold_if_possible(books, block, item)
         else:
-            if (asset := awaited_register(Books(self._branch), books, place, item)) is not None:
+            if (asset := awaited_register(Books(self._branch), books, block, item)) is not None:
                 return self._by_rule_alone(item, books) if books.used_core else self.postpone(item, cost, asset)
         self._post(books)
         return cost
@@ -342,19 +342,19 @@ class _Run:
         books = Books(self._branch)
         postpone(books, item, asset)
         if asset and item.kind is DueKind.REORGANISE and (conversion := conversion_of(books, item.reference)):
-            put_conversion(books, self._place, item.reference, replace(conversion, waits_for=asset))
+            put_conversion(books, self._block, item.reference, replace(conversion, waits_for=asset))
         self._post(books)
         return cost
 
 
-def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
+def _hold_if_possible(books: Books, block: BlockContext, item: DueItem) -> None:
     """Close the register of an asset whose record-date task has faulted and was parked.
 
     If closing faults too, the register stays open.
     """
     mark = books.savepoint()
     with suppress_rule_errors(lambda _: True):
-        hold_parked(books, place, item.reference)
+        hold_parked(books, block, item.reference)
         books.encode_rows()
         mark = books.savepoint()
     books.roll_back_to(mark)  # This undoes only an attempt that has failed.

@@ -61,13 +61,13 @@ _CORE_MODULES: Final = ("p2pledger.core", "p2pledger._core", "p2pledger._referen
 _MAX_TRACEBACK: Final = 4_000
 
 
-def contain(error: Exception, place: BlockContext, item: str, reference: bytes, *, is_final: bool = True) -> Fault:
+def contain(error: Exception, block: BlockContext, item: str, reference: bytes, *, is_final: bool = True) -> Fault:
     """Return a ``Fault`` record for an error that every node gets, or re-raise the error to stop this node.
 
     ``is_final`` is false if another node's compiled core might execute the item without this Python rule. The error is
     then re-raised too.
     """
-    if not place.has(Gate.FAULTS_ARE_CONTAINED):
+    if not block.has(Gate.FAULTS_ARE_CONTAINED):
         raise error
     if not (is_final and is_rule_fault(error)):
         if not is_final:

@@ -37,13 +37,13 @@ _T = TypeVar("_T")
 class Handler(Protocol):
     """Runs one scheduled task and returns its cost, where 1 is the cost of settling a leg. It must not refuse."""
 
-    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> int: ...
+    def __call__(self, books: Books, block: BlockContext, reference: bytes, /) -> int: ...
 
 
 class Withdraw(Protocol):
     """Ends an encumbrance and frees all of its units, so that a regulatory order can take some of them."""
 
-    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> None: ...
+    def __call__(self, books: Books, block: BlockContext, reference: bytes, /) -> None: ...
 
 
 class Reduce(Protocol):
@@ -52,7 +52,7 @@ class Reduce(Protocol):
     If that is not possible, it changes nothing and returns False.
     """
 
-    def __call__(self, books: Books, place: BlockContext, reference: bytes, asset: bytes, amount: int, /) -> bool: ...
+    def __call__(self, books: Books, block: BlockContext, reference: bytes, asset: bytes, amount: int, /) -> bool: ...
 
 
 class PassTitle(Protocol):
@@ -256,7 +256,7 @@ class Retention:
 
     ``finished_ms``  (books, key, row): when it finished. None while it is open or needed. 0 if the time is unknown: the
                      period then counts from when the sweep first saw the row with this value. It writes nothing
-    ``retire``       (books, place, key, row): deletes it, its dependants and its index rows, and returns the cost in
+    ``retire``       (books, block, key, row): deletes it, its dependants and its index rows, and returns the cost in
                      rows. It may do a bounded part, and is then called again. If it writes nothing, the row stays
                      until a later pass
     ``is_in_core``   ``Branch.sweep`` visits most of these rows. Reading one costs 1 instead of ``ROW_COST``, and
@@ -304,7 +304,7 @@ class Stage(Enum):
 class Follower(Generic[RowT]):
     """A kind of row that holds quantities or prices of an asset, and so must follow its reorganisation.
 
-    ``visit``   (books, place, change, key, row): called once for each row whose key or value contains the asset's 16
+    ``visit``   (books, block, change, key, row): called once for each row whose key or value contains the asset's 16
                 bytes or its name, in key order. It checks that the row is open and concerns ``change.asset``. It may do
                 a bounded part and return True to be called again. Except in CHECK it must not refuse (see
                 ``move.force``). If it writes rows in new units that would be visited later, it calls ``change.skip``
@@ -334,7 +334,7 @@ class Busy:
 class ElectionFollower:
     """A feature's hook that adjusts claims on an account's units when the account elects a reorganisation's option.
 
-    ``visit``   (books, place, change, account, units): called before these units are exchanged for the elected option.
+    ``visit``   (books, block, change, account, units): called before these units are exchanged for the elected option.
                 It must not refuse. It may do a bounded part and return True to be called again
     """
 

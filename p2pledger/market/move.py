@@ -80,12 +80,12 @@ GUARD_GATES: Final[Mapping[type, Gate]] = {RestrictionGuard: Gate.RESTRICTED_SHA
 """Maps each guard that a later rules version added to its version gate.
 
 Such guards keep their positions in ``GUARDS``, and earlier versions skip them. A guard whose behaviour only changes
-between versions checks ``place.has`` itself. The core's bulk path calls no guards, so a new guard needs a flag that
+between versions checks ``block.has`` itself. The core's bulk path calls no guards, so a new guard needs a flag that
 keeps its accounts or assets off that path.
 """
 
 
-def move(books: Books, place: BlockContext, movement: Movement) -> None:
+def move(books: Books, block: BlockContext, movement: Movement) -> None:
     """Move units, or refuse.
 
     The checks run in this order: ``zero_amount``; ``unknown_account`` (of the target), ``unknown_asset``;
@@ -93,30 +93,30 @@ def move(books: Books, place: BlockContext, movement: Movement) -> None:
     of the target's holding; then the guards of supply, of the source and of the target. A refusal does not undo earlier
     writes: it relies on a failed transaction being discarded as a whole.
     """
-    _move(books, place, movement, GUARDS, True)
+    _move(books, block, movement, GUARDS, True)
 
 
-def force(books: Books, place: BlockContext, movement: Movement) -> None:
+def force(books: Books, block: BlockContext, movement: Movement) -> None:
     """Make a movement that a reorganisation prescribes. The guards are notified, but cannot refuse it."""
-    _move(books, place, movement, GUARDS, False)
+    _move(books, block, movement, GUARDS, False)
 
 
-def restate(books: Books, place: BlockContext, movement: Movement) -> None:
+def restate(books: Books, block: BlockContext, movement: Movement) -> None:
     """Create or destroy units because a reorganisation, such as a split, has changed the size of the unit.
 
     Only the holder guard is notified. The reorganisation updates the other guards' rows afterwards.
     """
-    _move(books, place, movement, _COUNTING_GUARDS, False)
+    _move(books, block, movement, _COUNTING_GUARDS, False)
 
 
-def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Guard, ...], may_refuse: bool) -> None:
+def _move(books: Books, block: BlockContext, movement: Movement, known: tuple[Guard, ...], may_refuse: bool) -> None:
     asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount
     changes_hands = source != target
     require_amount(amount)
     account_flags = 0 if target is None else require_account(books, target).flags
     row = require_asset(books, asset)
     if row.flags & _CLOSED and not books.is_reorganising and asset in converting_assets(books):
-        raise register_closed(books, place, asset)
+        raise register_closed(books, block, asset)
     if source is not None and changes_hands:
         owner = books.account(source)
         account_flags |= 0 if owner is None else owner.flags
@@ -124,7 +124,7 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
     guards = [
         guard
         for guard in (known if asset_flags or account_flags else ())
-        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, place)
+        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, block)
     ]
 
     # Impossible movements are refused before forbidden ones.
@@ -137,15 +137,15 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
     # The guards see the books as they were before the movement.
     if may_refuse and movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
         for supply_guard in SUPPLY_GUARDS:
-            if _exists(supply_guard, place):
-                supply_guard.judge(books, place, movement)
+            if _exists(supply_guard, block):
+                supply_guard.judge(books, block, movement)
     asked = _asked(guards, movement.cause) if may_refuse else []
     if source is not None:
         for guard in asked:
-            guard.leaving(books, place, movement)
+            guard.leaving(books, block, movement)
     if target is not None and changes_hands:
         for guard in asked:
-            guard.entering(books, place, movement)
+            guard.entering(books, block, movement)
 
     if source is not None:
         take_from(books, asset, source, movement.source_spot, amount)
@@ -160,19 +160,19 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
     books.report_entries.append(movement)
 
     for guard in guards:
-        for consequence in guard.moved(books, place, movement) or ():
-            move(books, place, consequence)
+        for consequence in guard.moved(books, block, movement) or ():
+            move(books, block, consequence)
 
 
-def ask_guards(books: Books, place: BlockContext, movement: Movement, account: bytes) -> None:
+def ask_guards(books: Books, block: BlockContext, movement: Movement, account: bytes) -> None:
     """Have the guards validate one account's side of a voluntary movement, without making it."""
     asset_flags, account_flags = require_asset(books, movement.asset).flags, require_account(books, account).flags
     for guard in GUARDS if asset_flags or account_flags else ():
-        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, place):
-            (guard.leaving if account == movement.source else guard.entering)(books, place, movement)
+        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, block):
+            (guard.leaving if account == movement.source else guard.entering)(books, block, movement)
 
 
-def require_movable(books: Books, place: BlockContext, movement: Movement, *, has_prior_right: bool = False) -> None:
+def require_movable(books: Books, block: BlockContext, movement: Movement, *, has_prior_right: bool = False) -> None:
     """Refuse unless a movement would be allowed. Call this before an irreversible step relies on the movement.
 
     The check writes nothing, and does not require the units to be there yet.
@@ -183,14 +183,14 @@ def require_movable(books: Books, place: BlockContext, movement: Movement, *, ha
     """
     if movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
         for supply_guard in SUPPLY_GUARDS:
-            if _exists(supply_guard, place):
-                supply_guard.judge(books, place, movement)
+            if _exists(supply_guard, block):
+                supply_guard.judge(books, block, movement)
     for account in dict.fromkeys((movement.source, movement.target)):
         if account is not None:
-            ask_guards(books, place, movement, account)
-    require_not_frozen_for_all(books, place, movement.asset)
+            ask_guards(books, block, movement, account)
+    require_not_frozen_for_all(books, block, movement.asset)
     if movement.source is not None and movement.source_spot.reference and not has_prior_right:
-        require_no_waiting_order(books, place, movement.asset, movement.source, movement.source_spot)
+        require_no_waiting_order(books, block, movement.asset, movement.source, movement.source_spot)
 
 
 def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:
@@ -225,9 +225,9 @@ def restate_for_run(books: Books, asset: bytes, change: int) -> None:
     books.put_asset(asset, replace(row, issued=row.issued + max(change, 0), redeemed=row.redeemed - min(change, 0)))
 
 
-def _exists(guard: Guard | SupplyGuard, place: BlockContext) -> bool:
+def _exists(guard: Guard | SupplyGuard, block: BlockContext) -> bool:
     gate = GUARD_GATES.get(type(guard))
-    return gate is None or place.has(gate)
+    return gate is None or block.has(gate)
 
 
 def _asked(guards: list[Guard], cause: Cause) -> list[Guard]:

@@ -84,32 +84,32 @@ _BOOKKEEPING: Final = frozenset(
 """The kinds of SHARED rows that are bookkeeping, not records. A block's retirement root leaves them out."""
 
 
-def next_work_ms(state: Readable, place: BlockContext | None = None) -> int | None:
+def next_work_ms(state: Readable, block: BlockContext | None = None) -> int | None:
     """Return when the ledger next needs a block without transactions: for a scheduled task, or for the sweep.
 
-    With the next block's ``place``, this includes the sweep that an upgrade of the rules starts in that block.
+    With the next block's ``block``, this includes the sweep that an upgrade of the rules starts in that block.
     """
-    due_ms, plan = next_due_ms(state), _plan(state, parameters_in_force(state), place)
+    due_ms, plan = next_due_ms(state), _plan(state, parameters_in_force(state), block)
     return due_ms if plan is None else min(*plan.due_ms, U64_MAX if due_ms is None else due_ms)
 
 
-def _kinds(place: BlockContext) -> list[Retention]:
-    return [kind for kind in RETENTIONS if kind.gate is Gate.RETENTION or place.has(kind.gate)]
+def _kinds(block: BlockContext) -> list[Retention]:
+    return [kind for kind in RETENTIONS if kind.gate is Gate.RETENTION or block.has(kind.gate)]
 
 
-def _plan(state: Readable, parameters: Parameters, place: BlockContext | None = None) -> Sweep | None:
+def _plan(state: Readable, parameters: Parameters, block: BlockContext | None = None) -> Sweep | None:
     """Return the sweep's schedule and progress, or None if retention is off.
 
-    After the retention parameters have changed, or if the rules of ``place`` add a kind of row, the result is a new
+    After the retention parameters have changed, or if the rules of ``block`` add a kind of row, the result is a new
     schedule in which every kind is due.
     """
     if not parameters.retention_days:
         return None
-    count = len(RETENTIONS if place is None else _kinds(place))
+    count = len(RETENTIONS if block is None else _kinds(block))
     fresh = Sweep(parameters.retention_days, parameters.duplicate_window_days, (0,) * count)
     row = Books(state).row(Sweep, _SWEEP) or fresh
     is_current = (row.retention_days, row.duplicate_window_days) == (fresh.retention_days, fresh.duplicate_window_days)
-    return row if is_current and (place is None or len(row.due_ms) == count) else fresh
+    return row if is_current and (block is None or len(row.due_ms) == count) else fresh
 
 
 def block_budget(age_ms: int, new_rows: int) -> int:
@@ -123,35 +123,35 @@ def _count_rows(branch: core.Branch, kinds: Sequence[Retention]) -> int:
     return sum(map(branch.count, {kind.row.table for kind in kinds}))
 
 
-def _choose_budget(branch: core.Branch, place: BlockContext, plan: Sweep, kinds: Sequence[Retention]) -> int:
-    if not place.has(Gate.SPREAD_SWEEP):
+def _choose_budget(branch: core.Branch, block: BlockContext, plan: Sweep, kinds: Sequence[Retention]) -> int:
+    if not block.has(Gate.SPREAD_SWEEP):
         return BUDGET
-    age_ms = max(0, place.time_ms - plan.started_ms) if plan.started_ms else 0
+    age_ms = max(0, block.time_ms - plan.started_ms) if plan.started_ms else 0
     return block_budget(age_ms, max(0, _count_rows(branch, kinds) - plan.row_count) if plan.row_count else 0)
 
 
-def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> SweepResult:
+def run_sweep(branch: core.Branch, block: BlockContext, *, in_bulk: bool = True) -> SweepResult:
     """Retire finished records of the kinds that are due at the block's time, until the block's budget is spent."""
-    plan = _plan(branch, place.spec.parameters, place)
-    if plan is None or min(plan.due_ms) > place.time_ms:
+    plan = _plan(branch, block.spec.parameters, block)
+    if plan is None or min(plan.due_ms) > block.time_ms:
         return NOT_SWEPT
     books = Books(branch)
-    first_day = place.time_ms // DAY_MS - (plan.duplicate_window_days or DEFAULT_WINDOW_DAYS)
+    first_day = block.time_ms // DAY_MS - (plan.duplicate_window_days or DEFAULT_WINDOW_DAYS)
     books.put(Horizon, Horizon.key(), Horizon(max(horizon_day(books), first_day)))
     books.post(branch)
-    kinds = _kinds(place)
-    budget = _choose_budget(branch, place, plan, kinds)
-    run = _Run(branch, place, kinds, budget, in_bulk and is_compiled(branch))
-    while run.spent < budget and min(plan.due_ms) <= place.time_ms:
+    kinds = _kinds(block)
+    budget = _choose_budget(branch, block, plan, kinds)
+    run = _Run(branch, block, kinds, budget, in_bulk and is_compiled(branch))
+    while run.spent < budget and min(plan.due_ms) <= block.time_ms:
         plan = run.advance(plan)
-    if plan.started_ms and place.has(Gate.SPREAD_SWEEP):
+    if plan.started_ms and block.has(Gate.SPREAD_SWEEP):
         plan = replace(plan, row_count=_count_rows(branch, kinds))
     retired = sorted(run.retired)
     books.put(Sweep, _SWEEP, plan)
     if retired:
         last = books.row(RetiredRoot, RetiredRoot.key())
         until_ms = max(run.until_ms, 0 if last is None else last.until_ms)
-        root = RetiredRoot(place.height, len(retired), core.merkle_root(retired), until_ms)
+        root = RetiredRoot(block.height, len(retired), core.merkle_root(retired), until_ms)
         books.put(RetiredRoot, RetiredRoot.key(), root)
     books.post(branch)
     return SweepResult(run.spent, tuple(retired), tuple(run.faults), run.in_python)
@@ -177,9 +177,9 @@ class _Run:
     """The sweep of one block."""
 
     def __init__(
-        self, branch: core.Branch, place: BlockContext, kinds: Sequence[Retention], budget: int, in_bulk: bool
+        self, branch: core.Branch, block: BlockContext, kinds: Sequence[Retention], budget: int, in_bulk: bool
     ) -> None:
-        self._branch, self._place, self._in_bulk = branch, place, in_bulk
+        self._branch, self._block, self._in_bulk = branch, block, in_bulk
         self._kinds, self._budget = kinds, budget
         self._earliest_ms = 0
         self._has_met_unexpired = False
@@ -197,7 +197,7 @@ class _Run:
 
         If no round of sweeps is in progress, this starts one.
         """
-        days, now_ms = plan.retention_days, self._place.time_ms
+        days, now_ms = plan.retention_days, self._block.time_ms
         if not plan.started_ms:
             before_ms = max(LONG_AGO_MS, shifted_ms(self._calendar, now_ms, -days))
             plan = replace(plan, started_ms=now_ms, before_ms=before_ms, earliest_ms=now_ms)
@@ -210,7 +210,7 @@ class _Run:
             return replace(plan, earliest_ms=self._earliest_ms, after=after)
         self.spent += 1
         interval_days = 1
-        if kind.row is RetiredIds and self._place.has(Gate.ORDERED_SWEEP):
+        if kind.row is RetiredIds and self._block.has(Gate.ORDERED_SWEEP):
             interval_days = max(1, (plan.duplicate_window_days or DEFAULT_WINDOW_DAYS) // _PASSES_PER_WINDOW)
         due_ms[number] = min((started_ms // DAY_MS + interval_days) * DAY_MS, U64_MAX)
         if self._earliest_ms < started_ms:
@@ -224,7 +224,7 @@ class _Run:
         """Continue the pass over a kind. Return the last position done if the budget ran out, or None at the end."""
         if kind.row is Cancellation:
             return self._walk_in_order(kind, plan)
-        if kind.row is not InstructionRow or not self._place.has(Gate.ORDERED_SWEEP):
+        if kind.row is not InstructionRow or not self._block.has(Gate.ORDERED_SWEEP):
             return self._walk(kind, plan.after, plan.before_ms)
         is_in_table = len(plan.after) == kind.row.table.key_width  # An entry of the index is shorter.
         if not is_in_table and are_listed(Books(self._branch)):
@@ -296,7 +296,7 @@ class _Run:
             books, cost = self._visit(kind, key, value, before_ms)
         except Exception as error:
             item, is_final = f"retention of {kind.row.__name__}", self._in_bulk or not kind.is_in_core
-            self.faults.append(contain(error, self._place, item, key, is_final=is_final))
+            self.faults.append(contain(error, self._block, item, key, is_final=is_final))
             books, cost = None, _FAULT_COST
         self.spent += cost
         if books is not None:
@@ -305,7 +305,7 @@ class _Run:
 
     def _in_core(self, table: Table, after: bytes, before_ms: int, entries: bytes = b"") -> bytes:
         """Let the compiled core sweep rows until it reaches one that needs Python. Return the last position done."""
-        time_ms, budget = self._place.time_ms, self._budget - self.spent
+        time_ms, budget = self._block.time_ms, self._budget - self.spent
         cost, after, earliest_ms, retired = self._branch.sweep(table, after, time_ms, before_ms, budget, entries)
         self.spent += cost
         self._earliest_ms = min(self._earliest_ms, earliest_ms)
@@ -314,7 +314,7 @@ class _Run:
 
     def _visit(self, kind: Retention, key: bytes, value: bytes, before_ms: int) -> tuple[Books | None, int]:
         """Retire one row if its retention period has ended. Return the pending writes, or None, and the cost."""
-        books, place, table = Books(self._branch), self._place, kind.row.table
+        books, block, table = Books(self._branch), self._block, kind.row.table
         row, unit = decode_row(kind.row, value), 1 if kind.is_in_core else ROW_COST
         finished_ms, seen = kind.finished_ms(books, key, row), b""
         if finished_ms is None:
@@ -322,14 +322,14 @@ class _Run:
         if finished_ms == 0:
             seen = sighting_key(table, key, value)
             if (sighting := books.row(Sighting, seen)) is None:
-                books.put(Sighting, seen, Sighting(int(table), key, place.time_ms))
+                books.put(Sighting, seen, Sighting(int(table), key, block.time_ms))
                 return books, ROW_COST
             finished_ms = sighting.time_ms
         if finished_ms > before_ms:
             self._has_met_unexpired = True
             self._earliest_ms = min(self._earliest_ms, finished_ms)
             return None, ROW_COST if seen else unit
-        cost = unit * (1 + kind.retire(books, place, key, row))
+        cost = unit * (1 + kind.retire(books, block, key, row))
         books.encode_rows()
         if not any(data != self._branch.get(*where) for where, data in _writes(books).items()):
             if finished_ms > max(LONG_AGO_MS, before_ms - DAY_MS):  # Whatever needs it is likely to retire soon.

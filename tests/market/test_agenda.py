@@ -34,7 +34,7 @@ class Diary:
         self.fails: set[bytes] = set()
         self.again_ms: int | None = None
 
-    def __call__(self, books: Books, place: BlockContext, about: bytes) -> int:
+    def __call__(self, books: Books, block: BlockContext, about: bytes) -> int:
         alice, dave = books.holding(BOND, ALICE), books.holding(BOND, DAVE)
         books.put_holding(BOND, ALICE, Holding(alice.free - 1, alice.locked))
         books.put_holding(BOND, DAVE, Holding(dave.free + 1, dave.locked))

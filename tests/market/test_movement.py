@@ -133,16 +133,16 @@ class Watchman:
     forbids: str = ""
     heard: list[str] = field(default_factory=list)
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         self._hear("leaving")
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         self._hear("entering")
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         self._hear("moved")
 
-    def judge(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
         self._hear("supply")
 
     def _hear(self, word: str) -> None:

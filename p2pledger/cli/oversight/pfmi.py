@@ -53,7 +53,7 @@ def pfmi(
         return
     answers = read_answers(operator) if operator else {}
     with opened(common.directory, common.node, "", "", at) as source:
-        height = height_of(source.past, at, clocks_ahead_ms(common.directory)) if at else source.read.place.height
+        height = height_of(source.past, at, clocks_ahead_ms(common.directory)) if at else source.read.block.height
         disclosure = disclosure_of(source.past, height, since, answers)
     if out or not common.as_json:
         out = out or Path("pfmi.html")

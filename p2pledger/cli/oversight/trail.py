@@ -96,8 +96,8 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
     if not path.parent.is_dir() or (path.exists() and not path.is_file()):
         raise InvalidInput(f"{path} cannot be written", hint="Name a file in a folder that exists", code="no_file")
     past = source.past
-    height = min(source.read.place.height, provable_height(past))
-    if any(past.index.receipts(above)[0] for above in range(height + 1, source.read.place.height + 1)):
+    height = min(source.read.block.height, provable_height(past))
+    if any(past.index.receipts(above)[0] for above in range(height + 1, source.read.block.height + 1)):
         say(f"the transactions above height {height} are left out: no later block certifies them yet")
     read = reading_at(past, height, source.read.scope)
     subject, partial = find_subject(read, what, kind, past), path.with_name(f"{path.name}.partial")

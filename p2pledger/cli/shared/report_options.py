@@ -70,8 +70,8 @@ class Source:
     @property
     def about(self) -> dict[str, Any]:
         """Return the report's source and period as JSON fields."""
-        place = self.read.place
-        return {"height": place.height, "time": time_text(place.time_ms), "whole_market": self.read.scope.reads_all}
+        block = self.read.block
+        return {"height": block.height, "time": time_text(block.time_ms), "whole_market": self.read.scope.reads_all}
 
 
 @contextmanager
@@ -99,7 +99,7 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
         read = reading_at(past, height, past.reader(key, member))
         since = f"after height {after}, " if first else ""
         whose = "" if read.scope.reads_all else f"; only what {member} may read"
-        say(f"{since}up to height {height}, {time_text(read.place.time_ms)}{whose}")
+        say(f"{since}up to height {height}, {time_text(read.block.time_ms)}{whose}")
         yield Source(past, read, after)
 
 

@@ -201,10 +201,10 @@ def require_safe_changes(books: Books, context: BlockContext, changes: Mapping[s
 
 def vote_refusal_reason(parameters: Parameters, name: str) -> str:
     """Return why a vote in a simplex consortium could not set ``name`` to its value in ``parameters``, or ""."""
-    place = BlockContext(1, 0, Chainspec("simplex", 0, parameters, bytes(8)), NEWEST_RULES)
-    conditions = _constraints(parameters, CapacityTerms(), place.spec)
+    block = BlockContext(1, 0, Chainspec("simplex", 0, parameters, bytes(8)), NEWEST_RULES)
+    conditions = _constraints(parameters, CapacityTerms(), block.spec)
     broken = (why for names, holds, why in conditions if not holds and name in names)
-    return _change_refusal_reason(name, getattr(parameters, name), place) or next(broken, "")
+    return _change_refusal_reason(name, getattr(parameters, name), block) or next(broken, "")
 
 
 def _change_refusal_reason(name: str, value: int, context: BlockContext) -> str:

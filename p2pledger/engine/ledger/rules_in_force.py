@@ -111,11 +111,11 @@ def next_activation(state: Readable, present: int, signed: ActivateRules | None 
     return min(((version, epoch) for version, epoch in known.items() if version > present), default=None)
 
 
-def activation_bounds(books: Books, place: BlockContext) -> tuple[int, int]:
+def activation_bounds(books: Books, block: BlockContext) -> tuple[int, int]:
     """Return the newest rules version in force or activated, and the earliest epoch for a later version."""
     known = {int.from_bytes(key, "big"): row.epoch for key, row in books.rows(RulesRow)}
-    newest = max([place.rules_version, *known])
-    return newest, max(place.spec.epoch_of(place.height) + EPOCHS_AHEAD, known.get(newest, 0) + 1)
+    newest = max([block.rules_version, *known])
+    return newest, max(block.spec.epoch_of(block.height) + EPOCHS_AHEAD, known.get(newest, 0) + 1)
 
 
 class ActivateRulesRule:
@@ -132,18 +132,18 @@ class ActivateRulesRule:
     def must_sign(self, books: Books, operation: ActivateRules) -> Iterator[bytes]:
         return iter(())
 
-    def execute(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
-        present = place.spec.epoch_of(place.height)
-        newest, earliest = activation_bounds(books, place)
+    def execute(self, books: Books, operation: ActivateRules, block: BlockContext) -> None:
+        present = block.spec.epoch_of(block.height)
+        newest, earliest = activation_bounds(books, block)
         if operation.version <= newest or operation.epoch < earliest:
             raise Refused(Reason.BAD_ACTIVATION)
-        message = rules_message(place.spec.network_id, operation.version, operation.epoch)
+        message = rules_message(block.spec.network_id, operation.version, operation.epoch)
         validators = books.validators_in_force(present)
         if approving_weight(operation.approvals, message, validators) < validators.quorum:
             raise Refused(Reason.TOO_FEW_APPROVALS)
-        self.apply(books, operation, place)
+        self.apply(books, operation, block)
 
-    def apply(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
+    def apply(self, books: Books, operation: ActivateRules, block: BlockContext) -> None:
         """Record the approved activation in the table RULES."""
         books.put(RulesRow, operation.version.to_bytes(4, "big"), RulesRow(operation.epoch))
 

@@ -15,13 +15,13 @@ from p2pledger.market.conditions.programs import is_finished_program
 from p2pledger.primitives.chain.versions import Gate
 
 
-def count_accounts(books: Books, place: BlockContext, party: bytes) -> int:
+def count_accounts(books: Books, block: BlockContext, party: bytes) -> int:
     """Return the number of accounts that count against a party's limits.
 
     If the party is near a limit, this first moves its finished programs to a separate list, which is not counted.
     """
     accounts = list(live_accounts_of(books, party))
-    if len(accounts) < MAX_ACCOUNTS_TOGETHER or not place.has(Gate.ONLY_LIVE_PROGRAMS_COUNT):
+    if len(accounts) < MAX_ACCOUNTS_TOGETHER or not block.has(Gate.ONLY_LIVE_PROGRAMS_COUNT):
         return len(accounts)
     finished = [] if books.is_empty(Table.PROGRAMS) else [each for each in accounts if is_finished_program(books, each)]
     for program in finished:

@@ -40,7 +40,7 @@ def require_application(books: Books) -> ApplicationRow:
     return row
 
 
-def schedule_upgrade(books: Books, place: BlockContext, change: UpgradeApplication) -> None:
+def schedule_upgrade(books: Books, block: BlockContext, change: UpgradeApplication) -> None:
     """Have the next block switch to another version, after the wake-ups that are due earlier."""
     row = require_application(books)
     if (change.name, change.digest) == (row.name, row.digest):
@@ -50,4 +50,4 @@ def schedule_upgrade(books: Books, place: BlockContext, change: UpgradeApplicati
     if not (change.name.isascii() and change.name.isidentifier()):
         raise Refused(Reason.BAD_PROPOSAL, "name (of a class, in ASCII)")
     books.put(ApplicationRow, APPLICATION_KEY, replace(row, next_name=change.name, next_digest=change.digest))
-    schedule(books, place.time_ms + 1, DueKind.UPGRADE_APPLICATION, ZERO_HASH)
+    schedule(books, block.time_ms + 1, DueKind.UPGRADE_APPLICATION, ZERO_HASH)

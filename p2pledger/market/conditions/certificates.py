@@ -156,8 +156,8 @@ class Journal:
     time_ms: int
 
     @classmethod
-    def today(cls, books: Books, place: BlockContext, company: bytes) -> Journal:
-        return cls(books, company, place.time_ms // DAY_MS, place.time_ms)
+    def today(cls, books: Books, block: BlockContext, company: bytes) -> Journal:
+        return cls(books, company, block.time_ms // DAY_MS, block.time_ms)
 
     @property
     def row(self) -> CompanyRow:
@@ -361,18 +361,18 @@ class CertificateGuard:
     asset_flags = int(AssetFlag.CERTIFICATED)
     account_flags = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount
         if source == target or (source is None and movement.operation in _CERTIFIED_BY_RULE):
             return
         row = require_class(books, asset)
-        journal = Journal.today(books, place, row.company)
+        journal = Journal.today(books, block, row.company)
         for account, change in ((source, -amount), (target, amount)) if row.is_certifying else ():
             if account is not None:
                 reconcile(journal, asset, account, books.holding(asset, account).total - change)
@@ -380,13 +380,13 @@ class CertificateGuard:
 
 
 def require_authorised(
-    books: Books, place: BlockContext, asset: bytes, more: int = 0, *, own_limit_only: bool = False
+    books: Books, block: BlockContext, asset: bytes, more: int = 0, *, own_limit_only: bool = False
 ) -> None:
     """Refuse with ``above_authorised`` if shares, options and ``more`` units exceed the authorised shares.
 
     The same share may be a class in several registers. Each register's limit then applies to the total of all of them.
     """
-    registers = registers_of(books, place, asset)
+    registers = registers_of(books, block, asset)
     classes = {name: row for name in registers if (row := class_of(books, name)) is not None}
     if not classes:
         return
@@ -407,7 +407,7 @@ class AuthorisedGuard:
     refuses     above_authorised
     """
 
-    def judge(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION or movement.operation in _CERTIFIED_BY_RULE:
             return
-        require_authorised(books, place, movement.asset, movement.amount)
+        require_authorised(books, block, movement.asset, movement.amount)

@@ -80,18 +80,18 @@ def topic_key(topic: str) -> bytes:
     return data.ljust(16, b"\0")
 
 
-def claim_of(books: Books, place: BlockContext, subject: bytes, topic: str) -> Claim | None:
+def claim_of(books: Books, block: BlockContext, subject: bytes, topic: str) -> Claim | None:
     """Return a subject's valid claim on a topic at the block's time; of several, the first by issuer."""
     key = topic_key(topic)
     for row_key, row in books.rows(Claim, subject + key):
-        if holds_until(row.until_ms, place.time_ms) and books.row(Trusted, key + row_key[48:]) is not None:
+        if holds_until(row.until_ms, block.time_ms) and books.row(Trusted, key + row_key[48:]) is not None:
             return row
     return None
 
 
-def country_of(books: Books, place: BlockContext, party: bytes) -> str:
+def country_of(books: Books, block: BlockContext, party: bytes) -> str:
     """Return a party's country from a valid claim, or else from its registration; empty if it is unknown."""
-    claim = claim_of(books, place, party, COUNTRY)
+    claim = claim_of(books, block, party, COUNTRY)
     if claim is not None:
         return claim.value
     entry = books.row(Party, party)
@@ -103,7 +103,7 @@ def rule_name(asset: bytes, condition: str = "") -> str:
     return f"holder rule of {asset_text(asset)}{f': {condition}' if condition else ''}"
 
 
-def judge(books: Books, place: BlockContext, asset: bytes, party: bytes) -> None:
+def judge(books: Books, block: BlockContext, asset: bytes, party: bytes) -> None:
     """Refuse with ``ineligible``, naming the condition, unless a party or ownerless account may acquire an asset.
 
     A rule that refuses a topic also excludes accounts without a party. The asset's issuer is always eligible.
@@ -113,12 +113,12 @@ def judge(books: Books, place: BlockContext, asset: bytes, party: bytes) -> None
     if rules is None or holder_of(books, require_asset(books, asset).issuer) == party:
         return
     for topic in rules.required:
-        if claim_of(books, place, party, topic) is None:
+        if claim_of(books, block, party, topic) is None:
             raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, topic))
     # An account without a party cannot be checked for sanctions, so a fresh account is no way around the rule.
     is_known = party_of(books, party) is not None
     for topic in rules.refused:
-        if not is_known or claim_of(books, place, party, topic) is not None:
+        if not is_known or claim_of(books, block, party, topic) is not None:
             raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, f"not {topic}"))
-    if rules.countries and country_of(books, place, party) not in rules.countries:
+    if rules.countries and country_of(books, block, party) not in rules.countries:
         raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, COUNTRY))

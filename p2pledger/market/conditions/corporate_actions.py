@@ -411,10 +411,10 @@ def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[by
             yield from customers(account, NOBODY)
 
 
-def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
+def is_record_date_overdue(books: Books, block: BlockContext) -> bool:
     """Return whether a record date has passed that the ledger has not processed yet."""
     first = None if books.is_empty(RecordDay.table, RecordDay.prefix()) else next(books.rows(RecordDay), None)
-    return first is not None and int.from_bytes(first[0][1:9], "big") <= place.time_ms
+    return first is not None and int.from_bytes(first[0][1:9], "big") <= block.time_ms
 
 
 def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:
@@ -455,11 +455,11 @@ def set_claim_days(books: Books, asset: bytes) -> None:
     set_asset_flag(books, asset, AssetFlag.CLAIMS, has_claims)
 
 
-def watch_ex_dates(books: Books, place: BlockContext, security: bytes) -> None:
+def watch_ex_dates(books: Books, block: BlockContext, security: bytes) -> None:
     """Have resting bids cancelled at each coming ex-date of a security (``exchange/old_bids.py``)."""
-    if place.has(Gate.PRICES_KEEP_THEIR_DATE) and not books.is_empty(Table.ORDER_BOOKS):
+    if block.has(Gate.PRICES_KEEP_THEIR_DATE) and not books.is_empty(Table.ORDER_BOOKS):
         for _, action in ex_dated_actions(books, security):
-            if action.ex_ms > place.time_ms:
+            if action.ex_ms > block.time_ms:
                 schedule(books, action.ex_ms, DueKind.CANCEL_OLD_BIDS, security + action.ex_ms.to_bytes(16, "big"))
 
 
@@ -521,13 +521,13 @@ class RecordGuard:
     asset_flags = int(AssetFlag.RECORDED)
     account_flags = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         asset, source, target = movement.asset, movement.source, movement.target
         if source == target:
             return
@@ -547,11 +547,11 @@ class MaturityGuard:
     asset_flags = int(AssetFlag.MATURED)
     account_flags = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.source is None or movement.cause is Cause.DEPARTURE:
             raise Refused(Reason.INACTIVE, f"{asset_text(movement.asset)} has matured")
 
     entering = leaving
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass

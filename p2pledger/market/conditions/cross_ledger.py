@@ -306,7 +306,7 @@ def record_vote(books: Books, row: CrossTradeRow, position: int, vote: TradeVote
     return replace(row, votes=votes, status=status)
 
 
-def needs_of_trade(books: Books, place: BlockContext, key: bytes, row: CrossTradeRow) -> Iterator[Need]:
+def needs_of_trade(books: Books, block: BlockContext, key: bytes, row: CrossTradeRow) -> Iterator[Need]:
     """Yield a ``Need`` for each asset of an open trade, so that the asset's corporate actions are not retired.
 
     The trade may still cause market claims on those actions. Each need starts two days before the earmarking, as a

@@ -83,7 +83,7 @@ def collection_id(debtor: bytes, asset: bytes) -> bytes:
     return object_id(DOMAIN, debtor, asset)
 
 
-def wake(books: Books, place: BlockContext, debtor: bytes, asset: bytes) -> None:
+def wake(books: Books, block: BlockContext, debtor: bytes, asset: bytes) -> None:
     """Schedule the collection of an account's debts in an asset now, if it has any.
 
     A task that is already overdue keeps its position.
@@ -91,7 +91,7 @@ def wake(books: Books, place: BlockContext, debtor: bytes, asset: bytes) -> None
     reference = collection_id(debtor, asset)
     queue = books.row(Collection, Collection.key(reference))
     if queue is not None:
-        collect_at(books, reference, replace(queue, rounds=0), min(queue.due_ms, place.time_ms))
+        collect_at(books, reference, replace(queue, rounds=0), min(queue.due_ms, block.time_ms))
 
 
 def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) -> None:
@@ -101,7 +101,7 @@ def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) 
     schedule(books, time_ms, DueKind.COLLECT_DEBTS, reference)
 
 
-def reserved_for_debts(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
+def reserved_for_debts(books: Books, block: BlockContext, account: bytes, asset: bytes) -> int:
     """Return the number of an account's disposable units that are reserved for its debts.
 
     The result is 0 for an omnibus account, so that its debts do not block its customers' units.
@@ -109,13 +109,13 @@ def reserved_for_debts(books: Books, place: BlockContext, account: bytes, asset:
     row = books.row(Payable, Payable.key(account, asset))
     if row is None or not row.reserved or is_omnibus(books, account):
         return 0
-    held = books.holding(asset, account).free - disposable(books, place, asset, account)
+    held = books.holding(asset, account).free - disposable(books, block, asset, account)
     return min(max(0, row.reserved - held), int.from_bytes(row.total, "big"))
 
 
-def unreserved(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
+def unreserved(books: Books, block: BlockContext, account: bytes, asset: bytes) -> int:
     """Return an account's free units, less those that its debts reserve."""
-    return books.holding(asset, account).free - reserved_for_debts(books, place, account, asset)
+    return books.holding(asset, account).free - reserved_for_debts(books, block, account, asset)
 
 
 def reserve(books: Books, account: bytes, asset: bytes, change: int | None = None, *, exempt: int = 0) -> None:
@@ -131,12 +131,12 @@ def reserve(books: Books, account: bytes, asset: bytes, change: int | None = Non
             books.put(Payable, key, replace(row, reserved=units))
 
 
-def reserve_returned(books: Books, place: BlockContext, told: Iterable[object]) -> None:
+def reserve_returned(books: Books, block: BlockContext, told: Iterable[object]) -> None:
     """Reserve for a debtor's debts the units that an operation or task has freed in its account and left unused.
 
     Call this when the operation or task ends. ``told`` has its movements.
     """
-    if place.has(Gate.RETURNED_FUNDING_PAYS_DEBTS):
+    if block.has(Gate.RETURNED_FUNDING_PAYS_DEBTS):
         for item in told:
             if isinstance(item, Movement) and item.target and item.target == item.source:
                 reserve(books, item.target, item.asset)
@@ -152,18 +152,18 @@ class DebtGuard:
     asset_flags = 0
     account_flags = int(AccountFlag.INDEBTED)
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         source, asset = movement.source, movement.asset
         if source is None or movement.source_spot != FREE_SPOT:
             return
-        reserved = reserved_for_debts(books, place, source, asset)
-        if reserved and disposable(books, place, asset, source) - movement.amount < reserved:
+        reserved = reserved_for_debts(books, block, source, asset)
+        if reserved and disposable(books, block, asset, source) - movement.amount < reserved:
             raise Refused(Reason.INSUFFICIENT_FREE, rule="reserved for obligations")
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         source, target, asset = movement.source, movement.target, movement.asset
         if source is not None and movement.source_spot == FREE_SPOT:
             reserve(books, source, asset, 0)
@@ -174,7 +174,7 @@ class DebtGuard:
         else:
             reserve(books, target, asset, movement.amount)
         if not _may_circle(books, movement):
-            wake(books, place, target, asset)
+            wake(books, block, target, asset)
 
 
 def _may_circle(books: Books, movement: Movement) -> bool:

@@ -67,26 +67,26 @@ def _changes_after(books: Books, scope: bytes, time_ms: int) -> Iterator[PastExe
     return (row for _, row in books.rows(PastExemption, PastExemption.prefix(scope), after))
 
 
-def set_blocking_flag(books: Books, place: BlockContext, asset: bytes, flag: AssetFlag, on: bool) -> None:
+def set_blocking_flag(books: Books, block: BlockContext, asset: bytes, flag: AssetFlag, on: bool) -> None:
     """Set or clear one of the flags under which an asset cannot move."""
     was_blocked = cannot_move(books, asset)
     set_asset_flag(books, asset, flag, on)
     if cannot_move(books, asset) != was_blocked:
-        keep_exemption(books, place, _ASSET_ITSELF + asset, PastExemption(0 if was_blocked else U64_MAX, place.time_ms))
+        keep_exemption(books, block, _ASSET_ITSELF + asset, PastExemption(0 if was_blocked else U64_MAX, block.time_ms))
         if was_blocked:
-            requeue_stopped_trades(books, place)
+            requeue_stopped_trades(books, block)
 
 
-def keep_exemption(books: Books, place: BlockContext, scope: bytes, past: PastExemption, order: bytes = b"") -> None:
+def keep_exemption(books: Books, block: BlockContext, scope: bytes, past: PastExemption, order: bytes = b"") -> None:
     """Record the state of a subject and asset before a change. Of several changes at one time, the first counts."""
-    if place.has(Gate.PENALTIES_BY_DATE) and _has_rows(books, PENALTY_KIND):
+    if block.has(Gate.PENALTIES_BY_DATE) and _has_rows(books, PENALTY_KIND):
         key = PastExemption.key(scope, past.until_ms.to_bytes(8), order[:24])
         books.put(PastExemption, key, books.row(PastExemption, key) or past)
 
 
-def requeue_stopped_trades(books: Books, place: BlockContext) -> None:
+def requeue_stopped_trades(books: Books, block: BlockContext) -> None:
     if _has_rows(books, STOPPED_TRADE_KIND):
-        request_urgent_pass(books, place, DueKind.REQUEUE_BLOCKED)
+        request_urgent_pass(books, block, DueKind.REQUEUE_BLOCKED)
 
 
 def _has_rows(books: Books, kind: int) -> bool:

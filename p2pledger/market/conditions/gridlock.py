@@ -37,9 +37,9 @@ Candidates: TypeAlias = Iterator[tuple[bytes, Callable[[], DueStep | None]]]
 """The late business that may bring an account an asset: each identifier, and the function that reads its step."""
 
 
-def usable_units(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
+def usable_units(books: Books, block: BlockContext, account: bytes, asset: bytes) -> int:
     """Return the free units that no order, customer or debt claims."""
-    return max(0, disposable(books, place, asset, account) - reserved_for_debts(books, place, account, asset))
+    return max(0, disposable(books, block, asset, account) - reserved_for_debts(books, block, account, asset))
 
 
 def gather_steps(
@@ -59,7 +59,7 @@ def gather_steps(
 
 
 def covered_steps(
-    books: Books, place: BlockContext, gathered: Sequence[DueStep]
+    books: Books, block: BlockContext, gathered: Sequence[DueStep]
 ) -> tuple[list[DueStep], dict[tuple[bytes, bytes], int]]:
     """Drop the last step that debits a short net position, until none is short.
 
@@ -68,7 +68,7 @@ def covered_steps(
     steps, positions = list(gathered), Counter[tuple[bytes | None, bytes]]()
     shortfalls: dict[tuple[bytes, bytes], int] = {}
     for account, asset in dict.fromkeys(debit for step in steps for debit in step.debits()):
-        positions[account, asset] = usable_units(books, place, account, asset)
+        positions[account, asset] = usable_units(books, block, account, asset)
 
     def book(step: DueStep, sign: int) -> None:
         for each in step.movements:

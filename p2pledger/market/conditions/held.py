@@ -139,43 +139,43 @@ def _names_encumbrances(order: OrderRow) -> bool:
     return not order.takes and any(bucket is not Bucket.FREE for bucket in order.consumes)
 
 
-def _spot_limit(place: BlockContext) -> int | None:
-    return MAX_SPOTS if place.has(Gate.BOUNDED_ORDERS) else None
+def _spot_limit(block: BlockContext) -> int | None:
+    return MAX_SPOTS if block.has(Gate.BOUNDED_ORDERS) else None
 
 
-def holds_on(books: Books, place: BlockContext, asset: bytes, account: bytes, only: Spot | None = None) -> list[Held]:
+def holds_on(books: Books, block: BlockContext, asset: bytes, account: bytes, only: Spot | None = None) -> list[Held]:
     """Return the units of a holding that orders hold now, spot by spot in the sequence in which orders are served.
 
     ``only`` limits the answer to one spot. Without it every spot may be read, so that is for views, not for rules.
     """
     asked = None if only is None else (account, only)
-    is_unlimited = only is None and _has_only_full_freezes(books, place, asset, account)
-    spots = _Spots(books, asset, None if is_unlimited else _spot_limit(place), asked)
-    return [held for each, held in _serve(books, place, asset, [account], spots, asked) if each == account]
+    is_unlimited = only is None and _has_only_full_freezes(books, block, asset, account)
+    spots = _Spots(books, asset, None if is_unlimited else _spot_limit(block), asked)
+    return [held for each, held in _serve(books, block, asset, [account], spots, asked) if each == account]
 
 
-def _has_only_full_freezes(books: Books, place: BlockContext, asset: bytes, account: bytes) -> bool:
+def _has_only_full_freezes(books: Books, block: BlockContext, asset: bytes, account: bytes) -> bool:
     """Return whether every order over a holding freezes all units of its buckets.
 
     The result of ``holds_on`` is then the same however many spots are read.
     """
     total, holds = (
         books.holding(asset, account).total,
-        _holds(books, place, rows_over(books, asset, account), (account,)),
+        _holds(books, block, rows_over(books, asset, account), (account,)),
     )
     return all(hold.quantity == EVERYTHING and hold.base >= total for hold in holds)
 
 
 def parts_to_hold(
-    books: Books, place: BlockContext, order: OrderRow, asset: bytes, accounts: list[bytes]
+    books: Books, block: BlockContext, order: OrderRow, asset: bytes, accounts: list[bytes]
 ) -> dict[bytes, int]:
     """Split a new order's quantity among accounts, and return each account's part.
 
     Units that no other order holds are assigned first, bucket by bucket. Units that are already held follow, since the
     earlier order may be lifted.
     """
-    spots, held = _Spots(books, asset, _spot_limit(place), None), Counter[tuple[bytes, Spot]]()
-    for account, item in _serve(books, place, asset, accounts, spots, None):
+    spots, held = _Spots(books, asset, _spot_limit(block), None), Counter[tuple[bytes, Spot]]()
+    for account, item in _serve(books, block, asset, accounts, spots, None):
         held[account, item.spot] += item.amount
     parts, left = dict.fromkeys(accounts, 0), order.quantity
     for counts_held, (bucket, account) in product((False, True), _in_turn(books, order.buckets, accounts)):
@@ -199,7 +199,7 @@ def _in_turn(books: Books, buckets: Sequence[Bucket], accounts: Sequence[bytes])
 
 def _serve(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     asset: bytes,
     accounts: list[bytes],
     spots: _Spots,
@@ -249,7 +249,7 @@ def _serve(
                 taken[each, spot] = taken.get((each, spot), 0) + part
                 result.append((each, Held(hold.identifier, spot, part, outcome)))
 
-    holds = sorted(_holds(books, place, over, tuple(accounts)), key=lambda hold: hold.turn)
+    holds = sorted(_holds(books, block, over, tuple(accounts)), key=lambda hold: hold.turn)
     counts_unread = are_summed(books) and not any(_names_encumbrances(hold.order) for hold in holds)
     for hold in holds:
         if left_asked == 0:
@@ -283,19 +283,19 @@ def _serve(
     return result
 
 
-def disposable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
+def disposable(books: Books, block: BlockContext, asset: bytes, account: bytes) -> int:
     """Return the free units that no order holds, and in which no customer has a share."""
     free, flags = books.holding(asset, account).free, require_account(books, account).flags
     if flags & AccountFlag.OMNIBUS.value:
         free -= allocated(books, account, asset)
     if flags & AccountFlag.ORDERED.value or require_asset(books, asset).flags & AssetFlag.ORDERED.value:
-        free -= sum(held.amount for held in holds_on(books, place, asset, account, FREE_SPOT) if held.stay)
+        free -= sum(held.amount for held in holds_on(books, block, asset, account, FREE_SPOT) if held.stay)
     return max(0, free)
 
 
 def _holds(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     over: Iterable[tuple[bytes, bytes, bytes, OrderOver]],
     accounts: tuple[bytes, ...],
 ) -> Iterator[_Hold]:
@@ -304,7 +304,7 @@ def _holds(
             continue
         order = books.row(OrderRow, identifier)
         assert order is not None, "the state is broken: what lies over a holding is no order"
-        if not order.stands_at(place.time_ms):
+        if not order.stands_at(block.time_ms):
             continue
         if row.holds and subject in accounts:
             yield _Hold(identifier, order, (subject,), False, row.holds, row.base)

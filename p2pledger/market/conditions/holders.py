@@ -241,7 +241,7 @@ def _is_coming(row: HolderSum) -> int:
 
 def judge(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     asset: bytes,
     holder: bytes,
     amount: int,
@@ -260,10 +260,10 @@ def judge(
     rules = books.row(HolderRules, asset)
     if rules is None or giver == holder:
         return
-    if is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if is_outturn and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         rules = replace(rules, most_holders=0, most_share_ppm=rules.most_share_ppm if is_unbacked else 0)
     else:
-        claims.judge(books, place, asset, holder)
+        claims.judge(books, block, asset, holder)
     if holder_of(books, require_asset(books, asset).issuer) == holder:
         return
     if (rules.most_holders or rules.most_share_ppm) and require_asset(books, asset).flags & AssetFlag.COUNTING.value:
@@ -285,19 +285,19 @@ def judge(
             raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_share_ppm} ppm"))
 
 
-def judge_receipt(books: Books, place: BlockContext, movement: Movement) -> None:
+def judge_receipt(books: Books, block: BlockContext, movement: Movement) -> None:
     """Refuse a movement whose receiver is ineligible for the asset, or would exceed a holder limit."""
     assert movement.target is not None, "what enters has a target"
     giver = None if movement.source is None else beneficial_owner_of(books, movement.source)
     receipt = movement.asset, beneficial_owner_of(books, movement.target), movement.amount, giver
     is_unbacked = not movement.is_backed and movement.source_spot.bucket in (Bucket.FREE, Bucket.SETTLING)
-    judge(books, place, *receipt, is_outturn=movement.is_outturn, is_unbacked=is_unbacked)
+    judge(books, block, *receipt, is_outturn=movement.is_outturn, is_unbacked=is_unbacked)
 
 
-def require_entitled(books: Books, place: BlockContext, asset: bytes, deliverer: bytes, receiver: bytes) -> None:
+def require_entitled(books: Books, block: BlockContext, asset: bytes, deliverer: bytes, receiver: bytes) -> None:
     """Refuse with ``ineligible`` to deliver an asset's outturns to a party that may not hold the asset itself."""
     if (holder := beneficial_owner_of(books, receiver)) != beneficial_owner_of(books, deliverer):
-        claims.judge(books, place, asset, holder)
+        claims.judge(books, block, asset, holder)
 
 
 def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
@@ -336,10 +336,10 @@ class HolderGuard:
     asset_flags = int(AssetFlag.HOLDERS)
     account_flags = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         assert movement.target is not None, "what enters has a target"
         if movement.operation == PortHolding.code:
             return  # The customer is the holder before and after.
@@ -347,9 +347,9 @@ class HolderGuard:
             return  # The rule has checked the beneficiaries.
         if pooled_asset(movement.target):
             return  # The pool's keeper validates the owners of its notes.
-        judge_receipt(books, place, movement)
+        judge_receipt(books, block, movement)
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount
         if source == target:
             return

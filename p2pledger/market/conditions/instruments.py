@@ -109,10 +109,10 @@ def is_mirror(books: Books, asset: bytes) -> bool:
     return row is not None and row.nature is Nature.MIRROR
 
 
-def is_accredited(books: Books, place: BlockContext, party: bytes) -> bool:
+def is_accredited(books: Books, block: BlockContext, party: bytes) -> bool:
     """Return whether an issuer is accredited at the time of the block."""
     row = books.row(Accreditation, party)
-    return row is not None and holds_until(row.until_ms, place.time_ms)
+    return row is not None and holds_until(row.until_ms, block.time_ms)
 
 
 def circulating(books: Books, asset: bytes) -> int:
@@ -158,7 +158,7 @@ def inherit_units(books: Books, asset: bytes) -> None:
         note_reorganised(books, replace(change.terms, asset=asset, outturns=outturns), 0, record_ms)
 
 
-def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes, Fraction]:
+def registers_of(books: Books, block: BlockContext, asset: bytes) -> dict[bytes, Fraction]:
     """Return the assets that share an asset's limits on issuance, each with the relative size of its smallest unit.
 
     They are the native securities of one ISIN and one issuer. Another issuer's asset neither uses nor sets a limit.
@@ -166,7 +166,7 @@ def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes,
     """
     own = require_asset(books, asset)
     found = {asset: own}
-    if place.has(Gate.LIMITS_SPAN_REGISTERS) and own.kind is AssetKind.SECURITY and not is_mirror(books, asset):
+    if block.has(Gate.LIMITS_SPAN_REGISTERS) and own.kind is AssetKind.SECURITY and not is_mirror(books, asset):
         for name, other in books.rows(Asset, asset[:12]):
             if other.kind is own.kind and same_party(books, other.issuer, own.issuer) and not is_mirror(books, name):
                 found[name] = other
@@ -175,17 +175,17 @@ def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes,
     return {name: Fraction(1, 10**row.decimals) / split_factor(books, name) for name, row in found.items()}
 
 
-def used_issue_size(books: Books, place: BlockContext, asset: bytes) -> int:
+def used_issue_size(books: Books, block: BlockContext, asset: bytes) -> int:
     """Return the units that count toward an asset's issue size, in its own smallest units."""
-    if not place.has(Gate.LIMITS_SPAN_REGISTERS):
+    if not block.has(Gate.LIMITS_SPAN_REGISTERS):
         return outstanding(books, asset)
-    registers = registers_of(books, place, asset)
+    registers = registers_of(books, block, asset)
     return ceil(sum(circulating(books, name) * unit for name, unit in registers.items()) / registers[asset])
 
 
-def require_issuable(books: Books, place: BlockContext, asset: bytes, more: int) -> None:
+def require_issuable(books: Books, block: BlockContext, asset: bytes, more: int) -> None:
     """Refuse to issue ``more`` units if another register's issue size or restrictions forbid that."""
-    registers = registers_of(books, place, asset)
+    registers = registers_of(books, block, asset)
     if len(registers) == 1:
         return
     total = more * registers[asset] + sum(circulating(books, name) * unit for name, unit in registers.items())
@@ -215,18 +215,18 @@ class InstrumentGuard:
     asset_flags = int(AssetFlag.INACTIVE)
     account_flags = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         judge(books, movement.asset)
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         judge(books, movement.asset)
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
 
-def _needs_description(books: Books, place: BlockContext) -> bool:
-    row = books.row(ParameterRow, _ACCREDITED_ISSUERS) if place.has(Gate.ACCREDITED_ISSUERS) else None
+def _needs_description(books: Books, block: BlockContext) -> bool:
+    row = books.row(ParameterRow, _ACCREDITED_ISSUERS) if block.has(Gate.ACCREDITED_ISSUERS) else None
     return row is not None and bool(row.value)
 
 
@@ -238,19 +238,19 @@ class IssueGuard:
     refuses     not_accredited, above_issue_size, transfer_restricted
     """
 
-    def judge(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION:
             return
-        require_issuable(books, place, movement.asset, movement.amount)
+        require_issuable(books, block, movement.asset, movement.amount)
         instrument = books.row(InstrumentRow, movement.asset)
         row = require_asset(books, movement.asset)
         if instrument is None:
-            if row.kind is AssetKind.SECURITY and _needs_description(books, place):
+            if row.kind is AssetKind.SECURITY and _needs_description(books, block):
                 rule = f"accredited_issuers: {asset_text(movement.asset)} has no description"
                 raise Refused(Reason.NOT_ACCREDITED, rule=rule)
             return
-        if not is_accredited(books, place, holder_of(books, row.issuer)):
+        if not is_accredited(books, block, holder_of(books, row.issuer)):
             raise Refused(Reason.NOT_ACCREDITED, rule=f"accreditation for {asset_text(movement.asset)}")
         size = instrument.issue_size
-        if size and used_issue_size(books, place, movement.asset) + movement.amount > size:
+        if size and used_issue_size(books, block, movement.asset) + movement.amount > size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(movement.asset)}")

@@ -66,9 +66,9 @@ def seizures_in(books: Books, asset: bytes) -> tuple[Seized, ...]:
     return (books.row(LateSeizures, LateSeizures.key(asset)) or LateSeizures()).notes
 
 
-def note_seized(books: Books, place: BlockContext, asset: bytes, seized: Iterable[Seized]) -> None:
+def note_seized(books: Books, block: BlockContext, asset: bytes, seized: Iterable[Seized]) -> None:
     """Note the units seized by orders that were issued at or after the closure of their register."""
-    closure = books.row(Closure, Closure.key(asset)) if place.has(Gate.EVENTS_IN_DATE_ORDER) else None
+    closure = books.row(Closure, Closure.key(asset)) if block.has(Gate.EVENTS_IN_DATE_ORDER) else None
     if closure and (late := [each for each in seized if each.units and each.order_ms >= closure.record_ms]):
         sums = Counter[Seized]()  # An order that catches later credits may take many.
         for each in (*seizures_in(books, asset), *late):

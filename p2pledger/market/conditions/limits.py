@@ -113,12 +113,12 @@ def limits_over(
 
 
 def active_limits(
-    books: Books, place: BlockContext, legs: Iterable[tuple[bytes, bytes, bytes, int]]
+    books: Books, block: BlockContext, legs: Iterable[tuple[bytes, bytes, bytes, int]]
 ) -> Iterator[tuple[bytes, LimitRow, int]]:
     """Yield (key, row, amount) for each active limit against which the legs of a trade without a venue count."""
     amounts = Counter[bytes]()
     for deliverer, receiver, asset, amount in () if books.is_empty(Table.CREDIT) else legs:
-        for key in limits_over(books, deliverer, receiver, asset, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE)):
+        for key in limits_over(books, deliverer, receiver, asset, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE)):
             amounts[key] += amount
     for key, amount in amounts.items():
         if amount and (row := books.row(LimitRow, key)) is not None and row.is_active:
@@ -126,14 +126,14 @@ def active_limits(
 
 
 def count_usage(
-    books: Books, place: BlockContext, record: bytes, legs: Iterable[tuple[bytes, bytes, bytes, int]]
+    books: Books, block: BlockContext, record: bytes, legs: Iterable[tuple[bytes, bytes, bytes, int]]
 ) -> None:
     """Count a record's open legs against their limits, in place of its earlier ones. It never refuses."""
-    if not place.has(Gate.TRADES_CHECKED_ALIKE):
+    if not block.has(Gate.TRADES_CHECKED_ALIKE):
         return
     for key, usage in list(books.rows(LimitUsage, LimitUsage.prefix(record))):
         _set_usage(books, key, usage, 0, freed=usage.amount)
-    for number, (limit, _, amount) in enumerate(active_limits(books, place, legs)):
+    for number, (limit, _, amount) in enumerate(active_limits(books, block, legs)):
         _set_usage(books, LimitUsage.key(record, bytes((number,))), LimitUsage(limit, 0), amount)
 
 
@@ -181,10 +181,10 @@ class TrustGuard:
     asset_flags = 0
     account_flags = int(AccountFlag.TRUST_LIMITED)
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         # If a debt could be turned away, a creditor could make its debtor default by lowering the limit.
         if movement.cause is Cause.CREATION or movement.operation in _VOLUNTARY:
             assert movement.target is not None, "what enters has a target"
@@ -193,5 +193,5 @@ class TrustGuard:
             if row is not None and row.is_active:
                 require_within(books, key, row, movement.amount)
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass

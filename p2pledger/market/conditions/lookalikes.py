@@ -67,16 +67,16 @@ def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes, rule
         raise Refused(Reason.LOOKS_ALIKE, rule=f"looks like {_owner_text(row)}")
 
 
-def require_unlike_founders(books: Books, place: BlockContext, name: str, owner: bytes) -> None:
+def require_unlike_founders(books: Books, block: BlockContext, name: str, owner: bytes) -> None:
     """Refuse with ``looks_alike`` if ``name`` looks like the name of a founder other than ``owner``.
 
     The table of names can miss such a founder: a genesis before rules version 6 stores only one row for all founders
     whose names differ only in vowel signs.
     """
     *spelled, _ = name_keys(NameKind.PARTY, name)
-    if not spelled or not place.has(Gate.VOWEL_SIGNS) or owner_of(books, NameKind.PARTY, name) == owner:
+    if not spelled or not block.has(Gate.VOWEL_SIGNS) or owner_of(books, NameKind.PARTY, name) == owner:
         return
-    for founder in _by_key(place.spec.founders).get(spelled[0], ()):
+    for founder in _by_key(block.spec.founders).get(spelled[0], ()):
         party = books.row(Party, account := genesis_account_id(founder))
         if account != owner and party is not None and party.name == founder:
             raise Refused(Reason.LOOKS_ALIKE, rule=f"looks like {founder}")

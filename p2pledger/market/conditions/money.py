@@ -127,7 +127,7 @@ def slot_of(time_ms: int, greatest_age_ms: int) -> int:
     return time_ms // max(1, greatest_age_ms // _SLOTS)
 
 
-def note_paid_out(books: Books, place: BlockContext, asset: bytes, amount: int) -> None:
+def note_paid_out(books: Books, block: BlockContext, asset: bytes, amount: int) -> None:
     """Record a payment to another bank's customer, which reduces the amount that the payer's bank may mint.
 
     Payments older than an attestation's maximum age are dropped from the record.
@@ -135,8 +135,8 @@ def note_paid_out(books: Books, place: BlockContext, asset: bytes, amount: int) 
     money, row = books.row(Money, asset), books.row(Attestation, asset)
     assert money is not None, "a payment in money that nobody has authorised"
     assert row is not None, "authorised bank money without a row of attestation"
-    now = slot_of(place.time_ms, money.greatest_age_ms)
-    oldest = slot_of(max(0, place.time_ms - money.greatest_age_ms), money.greatest_age_ms)
+    now = slot_of(block.time_ms, money.greatest_age_ms)
+    oldest = slot_of(max(0, block.time_ms - money.greatest_age_ms), money.greatest_age_ms)
     slots = {slot: paid for slot, paid in row.paid_out if slot >= oldest}
     slots[now] = min(U64_MAX, slots.get(now, 0) + amount)
     books.put(Attestation, asset, replace(row, paid_out=tuple(sorted(slots.items()))))
@@ -194,13 +194,13 @@ class MoneyGuard:
     asset_flags: ClassVar[int] = int(AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED)
     account_flags: ClassVar[int] = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         self._judge(books, movement)
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         self._judge(books, movement)
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
     def _judge(self, books: Books, movement: Movement) -> None:
@@ -229,7 +229,7 @@ class MoneySupplyGuard:
     refuses     wrong_money, stale_attestation, above_attestation
     """
 
-    def judge(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION:
             return
         asset = movement.asset
@@ -245,7 +245,7 @@ class MoneySupplyGuard:
             return
         attested = books.row(Attestation, asset)
         assert attested is not None, "authorised bank money without a row of attestation"
-        if not attested.is_attested or place.time_ms - attested.as_of_ms > money.greatest_age_ms:
+        if not attested.is_attested or block.time_ms - attested.as_of_ms > money.greatest_age_ms:
             raise Refused(Reason.STALE_ATTESTATION, f"attestation of {asset_text(asset)}")
         if row.circulating + movement.amount > attested.backing:
             raise Refused(Reason.ABOVE_ATTESTATION, f"attestation of {asset_text(asset)}")

@@ -116,24 +116,24 @@ def reallocate(books: Books, account: bytes, asset: bytes, source: bytes, target
 
 
 def credit_customer(
-    books: Books, account: bytes, money: bytes, customer: bytes, amount: int, place: BlockContext | None = None
+    books: Books, account: bytes, money: bytes, customer: bytes, amount: int, block: BlockContext | None = None
 ) -> None:
     """Add money that has just arrived in an omnibus account to a customer's share, less any part already seized.
 
-    Given ``place``, the share moves on to the customer's sub-account, if there is one.
+    Given ``block``, the share moves on to the customer's sub-account, if there is one.
     """
     amount = min(amount, books.holding(money, account).free - allocated(books, account, money))
     if amount > 0 and is_omnibus(books, account):
         _defer_if_seizing(books, account, money)  # The new share must not bear an earlier loss.
         reallocate(books, account, money, b"", customer, amount)
-        if place is not None:
-            schedule_segregation(books, place, account, customer)
+        if block is not None:
+            schedule_segregation(books, block, account, customer)
 
 
-def schedule_segregation(books: Books, place: BlockContext, account: bytes, customer: bytes) -> None:
+def schedule_segregation(books: Books, block: BlockContext, account: bytes, customer: bytes) -> None:
     """Have a customer's shares moved to its sub-account, if any, in the next block: the index lists them by then."""
     if own := sub_account_of(books, account, customer):
-        schedule(books, place.time_ms + 1, DueKind.SEGREGATE_SHARES, own)
+        schedule(books, block.time_ms + 1, DueKind.SEGREGATE_SHARES, own)
 
 
 def in_proportion(shares: Mapping[bytes, int], loss: int) -> dict[bytes, int]:
@@ -160,7 +160,7 @@ class OmnibusGuard:
     asset_flags = 0
     account_flags = int(AccountFlag.OMNIBUS)
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         source = movement.source
         if source is None or movement.source_spot != FREE_SPOT or not is_omnibus(books, source):
             return
@@ -168,10 +168,10 @@ class OmnibusGuard:
         if free - movement.amount < allocated(books, source, movement.asset):
             raise Refused(Reason.INSUFFICIENT_ALLOCATION, rule=HOUSE_RULE)
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         source, asset = movement.source, movement.asset
         if source is None or movement.source_spot != FREE_SPOT or not is_omnibus(books, source):
             return
@@ -186,7 +186,7 @@ class OmnibusGuard:
 
 
 def require_unordered(
-    books: Books, place: BlockContext, account: bytes, asset: bytes, source: bytes, amount: int
+    books: Books, block: BlockContext, account: bytes, asset: bytes, source: bytes, amount: int
 ) -> None:
     """Refuse with ``order_stops`` to reallocate a share if a regulatory order prevents that.
 
@@ -197,10 +197,10 @@ def require_unordered(
     if source:
         for identifier in orders.orders_over(books, asset, source):
             order = books.row(orders.OrderRow, identifier)
-            if order is not None and order.stands_at(place.time_ms):
+            if order is not None and order.stands_at(block.time_ms):
                 raise Refused(Reason.ORDER_STOPS, rule=orders.name_of(identifier))
     free = books.holding(asset, account).free
-    for held in holds_on(books, place, asset, account, FREE_SPOT):
+    for held in holds_on(books, block, asset, account, FREE_SPOT):
         if held.stay:
             free -= held.amount
             if free < amount:

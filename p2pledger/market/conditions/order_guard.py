@@ -56,11 +56,11 @@ class OrderGuard:
     asset_flags: int = int(AssetFlag.ORDERED)
     account_flags: int = int(AccountFlag.ORDERED)
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         source, spot = movement.source, movement.source_spot
         if source is None or movement.cause is Cause.RETURN:
             return
-        held = [item for item in holds_on(books, place, movement.asset, source, spot) if item.stay]
+        held = [item for item in holds_on(books, block, movement.asset, source, spot) if item.stay]
         if not held:
             return
         # An instruction settles in full or not at all, so one held unit stops it.
@@ -68,53 +68,53 @@ class OrderGuard:
         if spot.bucket is Bucket.SETTLING or movement.amount > left:
             raise Refused(Reason.ORDER_STOPS, rule=name_over(books, source, held[-1].order))
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         """Accept all incoming units: an account under a regulatory order may still be paid."""
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> Iterator[Movement]:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> Iterator[Movement]:
         amount = movement.amount
         if movement.source is not None:
-            _lower_bases(books, place, movement.asset, movement.source)
+            _lower_bases(books, block, movement.asset, movement.source)
             if movement.source_spot != FREE_SPOT:
-                for seized in _follow(books, place, movement, movement.source):
-                    amount -= seized.amount if place.has(Gate.UNITS_ARE_SEIZED_ONCE) else 0
+                for seized in _follow(books, block, movement, movement.source):
+                    amount -= seized.amount if block.has(Gate.UNITS_ARE_SEIZED_ONCE) else 0
                     yield seized
         if movement.target is not None and movement.cause is not Cause.ORDER and movement.target_spot == FREE_SPOT:
             if movement.source_spot.bucket is Bucket.SETTLING and movement.target != movement.source:
-                _hold_proceeds(books, place, movement, movement.target)
-            if not (movement.is_for_customer and place.has(Gate.CUSTOMERS_ARE_OWNERS)):
-                yield from _catch_credit(books, place, movement.asset, movement.target, amount)
+                _hold_proceeds(books, block, movement, movement.target)
+            if not (movement.is_for_customer and block.has(Gate.CUSTOMERS_ARE_OWNERS)):
+                yield from _catch_credit(books, block, movement.asset, movement.target, amount)
 
 
-def require_not_frozen_for_all(books: Books, place: BlockContext, asset: bytes) -> None:
+def require_not_frozen_for_all(books: Books, block: BlockContext, asset: bytes) -> None:
     """Refuse with ``order_stops`` if a regulatory order in force freezes an asset for all holders."""
     for key, _ in books.rows(OrderOver, NOBODY + asset):
-        if (order := books.row(OrderRow, key[48:])) is not None and order.stands_at(place.time_ms):
+        if (order := books.row(OrderRow, key[48:])) is not None and order.stands_at(block.time_ms):
             raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
 
 
-def require_no_waiting_order(books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot) -> None:
+def require_no_waiting_order(books: Books, block: BlockContext, asset: bytes, account: bytes, spot: Spot) -> None:
     """Refuse to use encumbered units that a regulatory order holds or waits for.
 
     Otherwise the party with a right to the encumbered units could bypass the order.
     """
-    for held in holds_on(books, place, asset, account, spot):
+    for held in holds_on(books, block, asset, account, spot):
         raise Refused(Reason.ORDER_STOPS, rule=name_over(books, account, held.order))
-    for identifier, _, _, over in attachments_of(books, place, account, asset):
+    for identifier, _, _, over in attachments_of(books, block, account, asset):
         if any(each.spot == spot for each in over.attached):
             raise Refused(Reason.ORDER_STOPS, rule=name_over(books, account, identifier))
 
 
-def _lower_bases(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
+def _lower_bases(books: Books, block: BlockContext, asset: bytes, account: bytes) -> None:
     """Lower each order's base, the units that predate the order, to the holding's remaining balance."""
     total = books.holding(asset, account).total
     for key, row in list(books.rows(OrderOver, account + asset)):
         if row.holds and total < row.base < EVERYTHING:
             lowered = replace(row, holds=min(row.holds, total), base=total or EVERYTHING)
-            change_over(books, place, key[48:], account, asset, lowered)
+            change_over(books, block, key[48:], account, asset, lowered)
 
 
-def _follow(books: Books, place: BlockContext, movement: Movement, account: bytes) -> Iterator[Movement]:
+def _follow(books: Books, block: BlockContext, movement: Movement, account: bytes) -> Iterator[Movement]:
     """Update the orders attached to a spot that units have left.
 
     Units that return to their owner are seized. Units that leave under a prior right are lost to the order.
@@ -125,7 +125,7 @@ def _follow(books: Books, place: BlockContext, movement: Movement, account: byte
         return  # the share of the proceeds is counted from what was attached, until the order ends
     left = movement.amount
     remaining = amount_in(books, asset, account, spot)
-    for identifier, _, order, row in attachments_of(books, place, account, asset):
+    for identifier, _, order, row in attachments_of(books, block, account, asset):
         for item in row.attached:
             if item.spot != spot:
                 continue
@@ -141,12 +141,12 @@ def _follow(books: Books, place: BlockContext, movement: Movement, account: byte
             assert over is not None, "the state is broken: an order lost what it is attached to"
             others = tuple(other for other in over.attached if other.spot != spot)
             rest = (Attachment(spot, item.amount - gone, item.reserved),) if item.amount > gone else ()
-            change_over(books, place, identifier, account, asset, replace(over, attached=(*others, *rest)))
+            change_over(books, block, identifier, account, asset, replace(over, attached=(*others, *rest)))
             if comes_back:
-                yield from taking(books, place, identifier, order, asset, account, gone)
+                yield from taking(books, block, identifier, order, asset, account, gone)
 
 
-def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, account: bytes) -> None:
+def _hold_proceeds(books: Books, block: BlockContext, movement: Movement, account: bytes) -> None:
     """Hold an account's proceeds from a settlement in which it delivered units that a regulatory order had attached.
 
     Each order holds the same fraction of the proceeds as it had attached of the delivery. If it attached several
@@ -154,7 +154,7 @@ def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, accoun
     """
     asset, amount, spot = movement.asset, movement.amount, movement.source_spot
     shares: dict[bytes, int] = {}
-    for identifier, _, _, row in attachments_of(books, place, account):
+    for identifier, _, _, row in attachments_of(books, block, account):
         for item in row.attached:
             if item.spot == spot:
                 shares[identifier] = max(shares.get(identifier, 0), -(-amount * item.amount // item.reserved))
@@ -164,21 +164,21 @@ def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, accoun
         left -= share
         if share:
             over = books.row(OrderOver, over_key(account, asset, identifier)) or OrderOver()
-            change_over(books, place, identifier, account, asset, replace(over, holds=over.holds + share, base=base))
+            change_over(books, block, identifier, account, asset, replace(over, holds=over.holds + share, base=base))
 
 
-def catchable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
+def catchable(books: Books, block: BlockContext, asset: bytes, account: bytes) -> int:
     """Return the free units that an order can take without touching a customer's share, including
     newly arrived ones.
     """
     free = books.holding(asset, account).free
-    return max(0, free - allocated(books, account, asset)) if place.has(Gate.PAGED_SEIZURES) else free
+    return max(0, free - allocated(books, account, asset)) if block.has(Gate.PAGED_SEIZURES) else free
 
 
-def _catch_credit(books: Books, place: BlockContext, asset: bytes, account: bytes, amount: int) -> Iterator[Movement]:
+def _catch_credit(books: Books, block: BlockContext, asset: bytes, account: bytes, amount: int) -> Iterator[Movement]:
     """Yield the movements that pass incoming units to the targets of orders that catch later credits, oldest first."""
-    left = min(amount, catchable(books, place, asset, account))
-    for identifier, subject, named, order, found in takes_of(books, place, asset, account):
+    left = min(amount, catchable(books, block, asset, account))
+    for identifier, subject, named, order, found in takes_of(books, block, asset, account):
         wanted = found.all_take or found.takes
         part = min(left, wanted)
         if not part or account == order.target:
@@ -189,8 +189,8 @@ def _catch_credit(books: Books, place: BlockContext, asset: bytes, account: byte
             row = books.row(OrderOver, over_key(subject, named, identifier))
             assert row is not None, "the state is broken: an order lost what it takes"
             rest = replace(row, all_take=wanted - part) if found.all_take else replace(row, takes=wanted - part)
-            change_over(books, place, identifier, subject, named, rest)
-        yield from taking(books, place, identifier, order, asset, account, part)
+            change_over(books, block, identifier, subject, named, rest)
+        yield from taking(books, block, identifier, order, asset, account, part)
 
 
 ORDER_GUARD = OrderGuard()

@@ -236,7 +236,7 @@ def orders_over(books: Books, asset: bytes, account: bytes) -> tuple[bytes, ...]
 
 
 def attachments_of(
-    books: Books, place: BlockContext, account: bytes, asset: bytes = b""
+    books: Books, block: BlockContext, account: bytes, asset: bytes = b""
 ) -> list[tuple[bytes, bytes, OrderRow, OrderOver]]:
     """Return (identifier, asset, order, row) of the orders that wait for an account's encumbered units, by age."""
     found = []
@@ -244,7 +244,7 @@ def attachments_of(
         if row.attached:
             order = books.row(OrderRow, key[48:])
             assert order is not None, "the state is broken: what lies over a holding is no order"
-            if order.stands_at(place.time_ms):
+            if order.stands_at(block.time_ms):
                 found.append((key[48:], key[32:48], order, row))
     return sorted(found, key=lambda item: (item[2].entered_height, item[0]))
 
@@ -259,7 +259,7 @@ def attached_to(books: Books, asset: bytes, account: bytes) -> dict[Spot, int]:
 
 
 def takes_of(
-    books: Books, place: BlockContext, asset: bytes, account: bytes
+    books: Books, block: BlockContext, asset: bytes, account: bytes
 ) -> list[tuple[bytes, bytes, bytes, OrderRow, OrderOver]]:
     """Return the regulatory orders that seize the units arriving in a holding, oldest first.
 
@@ -267,10 +267,10 @@ def takes_of(
     """
     found = []
     for identifier, subject, named, row in rows_over(books, asset, account):
-        if (row.all_take and not is_segregated(books, place, account)) or (row.takes and subject == account):
+        if (row.all_take and not is_segregated(books, block, account)) or (row.takes and subject == account):
             order = books.row(OrderRow, identifier)
             assert order is not None, "the state is broken: what lies over a holding is no order"
-            if order.stands_at(place.time_ms):
+            if order.stands_at(block.time_ms):
                 found.append((identifier, subject, named, order, row))
     return sorted(found, key=lambda item: (item[3].entered_height, item[0]))
 
@@ -279,7 +279,7 @@ def takes_of(
 
 
 def change_over(
-    books: Books, place: BlockContext, identifier: bytes, subject: bytes, asset: bytes, row: OrderOver
+    books: Books, block: BlockContext, identifier: bytes, subject: bytes, asset: bytes, row: OrderOver
 ) -> None:
     """Write an order's remaining effect on a subject, and update the flags and the order's own list of rows.
 
@@ -295,7 +295,7 @@ def change_over(
         if there:
             order = replace(order, over=tuple(item for item in order.over if item != (subject, asset)))
             if order.takes and not order.over and order.status is OrderStatus.STANDING:
-                order = _ended(books, place, identifier, order, OrderStatus.EXECUTED)
+                order = _ended(books, block, identifier, order, OrderStatus.EXECUTED)
             books.put(OrderRow, identifier, order)
     else:
         books.put(OrderOver, key, row)
@@ -307,19 +307,19 @@ def change_over(
         refresh_account(books, subject)
 
 
-def end_order(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
+def end_order(books: Books, block: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
     """End an order with this status: delete its remaining effects, and update the flags."""
-    books.put(OrderRow, identifier, replace(_ended(books, place, identifier, order, status), over=()))
+    books.put(OrderRow, identifier, replace(_ended(books, block, identifier, order, status), over=()))
     if order.over:
-        requeue_stopped_trades(books, place)
-    until_ms = min(place.time_ms, (order.expires_ms or U64_MAX) + 1)
+        requeue_stopped_trades(books, block)
+    until_ms = min(block.time_ms, (order.expires_ms or U64_MAX) + 1)
     wide, narrow = [], {}
     for subject, asset in order.over:
         key = over_key(subject, asset, identifier)
         row = books.row(OrderOver, key)
         if row is not None and row.holds_everything and Bucket.FREE in order.buckets:
             past = PastExemption(order.entered_ms, until_ms, row.reaches_all)
-            keep_exemption(books, place, subject + asset, past, identifier)
+            keep_exemption(books, block, subject + asset, past, identifier)
         if row is not None and row.reaches_all:
             wide.append((subject, asset))
         else:
@@ -331,13 +331,13 @@ def end_order(books: Books, place: BlockContext, identifier: bytes, order: Order
         refresh_account(books, subject)
 
 
-def _ended(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> OrderRow:
+def _ended(books: Books, block: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> OrderRow:
     for kind in (PoolFreeze, NativeFreeze):
         if books.row(kind, key := kind.key(order.account or order.party or NOBODY, identifier)) is not None:
             books.put(kind, key, None)
     if order.expires_ms:
         unschedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
-    return replace(order, status=status, ended_height=place.height, ended_ms=place.time_ms)
+    return replace(order, status=status, ended_height=block.height, ended_ms=block.time_ms)
 
 
 def _refresh_all(books: Books, subject: bytes, asset: bytes) -> None:
@@ -366,27 +366,27 @@ def refresh_account(books: Books, account: bytes) -> None:
     set_account_flag(books, account, AccountFlag.ORDERED, reached)
 
 
-def require_room_for_account(books: Books, place: BlockContext, party: bytes, count: int) -> None:
+def require_room_for_account(books: Books, block: BlockContext, party: bytes, count: int) -> None:
     """Refuse with ``order_stops`` to give a party more than ``MAX_ACCOUNTS_TOGETHER`` accounts.
 
     This applies only while a regulatory order holds a single quantity across the party's accounts.
     """
-    if count >= MAX_ACCOUNTS_TOGETHER and place.has(Gate.BOUNDED_ORDERS):
+    if count >= MAX_ACCOUNTS_TOGETHER and block.has(Gate.BOUNDED_ORDERS):
         for key, row in books.rows(OrderOver, party):
             if 0 < row.all_hold < EVERYTHING:
                 raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
 
 
-def require_no_party_seizure(books: Books, place: BlockContext, party: bytes) -> None:
+def require_no_party_seizure(books: Books, block: BlockContext, party: bytes) -> None:
     """Refuse with ``order_stops`` while a regulatory order seizes future receipts in all of a party's accounts."""
     for key, row in books.rows(OrderOver, party):
         order = books.row(OrderRow, key[48:]) if row.all_take else None
-        if order is not None and order.stands_at(place.time_ms):
+        if order is not None and order.stands_at(block.time_ms):
             raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
 
 
 def taking(
-    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
+    books: Books, block: BlockContext, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
 ) -> Iterator[Movement]:
     """Yield the movement that passes ``amount`` of an account's free units to a regulatory order's target.
 
@@ -394,6 +394,6 @@ def taking(
     """
     amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
     if amount:
-        note_seized(books, place, asset, [order.seized(account, order.target, amount)])
+        note_seized(books, block, asset, [order.seized(account, order.target, amount)])
         purpose = Purpose(order, identifier)
         yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code, purpose)

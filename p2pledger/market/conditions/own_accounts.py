@@ -11,13 +11,13 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 
 
-def is_own_account(books: Books, place: BlockContext, terms: AnnounceAction, account: bytes) -> bool:
+def is_own_account(books: Books, block: BlockContext, terms: AnnounceAction, account: bytes) -> bool:
     """Return whether an account's units are the issuer's own, and so earn nothing in this action."""
-    if terms.kind is ActionKind.REORGANISATION or not place.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
+    if terms.kind is ActionKind.REORGANISATION or not block.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
         return False
     is_issuers = (
         beneficial_owner_of(books, account) == holder_of(books, terms.by)
         if terms.kind.has_ex_date
         else account == terms.by
     )
-    return is_issuers and not is_omnibus(books, account) and not is_segregated(books, place, account)
+    return is_issuers and not is_omnibus(books, account) and not is_segregated(books, block, account)

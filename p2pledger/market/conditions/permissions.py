@@ -202,7 +202,7 @@ class _Stored:
 
 def require(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     actor: bytes,
     operation: int,
     *,
@@ -217,7 +217,7 @@ def require(
     if operation in OPERATIONS and article_of(operation).open_to_all and books.is_empty(Table.PERMISSIONS):
         return article_of(operation).name  # The usual case: there are no permissions to evaluate.
     decision = explain(
-        books, place, actor, operation, asset=asset, register=register, amount=amount, with_weighed=False
+        books, block, actor, operation, asset=asset, register=register, amount=amount, with_weighed=False
     )
     if not decision.allowed:
         raise Refused(Reason.NOT_PERMITTED, rule=decision.rule)
@@ -226,7 +226,7 @@ def require(
 
 def require_side(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     side: bytes,
     operation: int,
     asset: bytes,
@@ -250,7 +250,7 @@ def require_side(
     entry = None if party is None else books.row(Party, party)
     roles, is_allowed = () if entry is None else entry.roles, is_customer
     for name, each in sorted(item for subject in {"", side, party, *roles} for item in groups.get(subject, ())):
-        applies = not each.weigh(side, party, roles, 0 if is_money and not each.register else amount, place.time_ms)
+        applies = not each.weigh(side, party, roles, 0 if is_money and not each.register else amount, block.time_ms)
         if each.effect is Effect.ALLOW:
             is_allowed = is_allowed or applies
         elif applies:
@@ -272,16 +272,16 @@ def _by_subject(
 
 
 def require_customer(
-    books: Books, place: BlockContext, account: bytes, operation: int, asset: bytes, amount: int
+    books: Books, block: BlockContext, account: bytes, operation: int, asset: bytes, amount: int
 ) -> None:
     """Refuse if an account belongs to an omnibus customer whom a permission bars."""
     if owner := customer_of(books, account):
-        require_side(books, place, owner, operation, asset, amount, is_customer=True)
+        require_side(books, block, owner, operation, asset, amount, is_customer=True)
 
 
 def explain(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     actor: bytes,
     operation: int,
     *,
@@ -304,7 +304,7 @@ def explain(
 
     rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
     instrument_class = class_of(books, asset) if asset is not None and rows else ""
-    scope, time_ms = _in_scope(rows, operation, instrument_class, register or b""), place.time_ms
+    scope, time_ms = _in_scope(rows, operation, instrument_class, register or b""), block.time_ms
     why_nots = [permission.weigh(actor, party, roles, amount, time_ms) for _, permission in scope]
     weighed: tuple[Weighed, ...] = ()
     if with_weighed:
@@ -381,17 +381,17 @@ class PermissionGuard:
     asset_flags = int(AssetFlag.PERMISSIONED)
     account_flags = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.operation in PLAIN and movement.source is not None:
-            require(books, place, movement.source, movement.operation, asset=movement.asset, amount=movement.amount)
-            require_customer(books, place, movement.source, movement.operation, movement.asset, movement.amount)
+            require(books, block, movement.source, movement.operation, asset=movement.asset, amount=movement.amount)
+            require_customer(books, block, movement.source, movement.operation, movement.asset, movement.amount)
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.operation in PLAIN and movement.cause is Cause.CREATION:
             issuer = require_asset(books, movement.asset).issuer
-            require(books, place, issuer, movement.operation, asset=movement.asset, amount=movement.amount)
+            require(books, block, issuer, movement.operation, asset=movement.asset, amount=movement.amount)
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
 
@@ -402,26 +402,26 @@ def _plain_scopes(books: Books) -> set[tuple[str, bytes]]:
 
 
 def _flag_assets(
-    books: Books, place: BlockContext | None, before: set[tuple[str, bytes]], *changed: Permission | None
+    books: Books, block: BlockContext | None, before: set[tuple[str, bytes]], *changed: Permission | None
 ) -> None:
     """Update the flags of the assets that the changed permissions cover. ``before``: the scopes before the change."""
     plain = [(each, min(codes)) for each in changed if each and (codes := PLAIN.intersection(each.operations))]
     if not plain:
         return
-    limit = ASSET_PAGE if place is not None and place.has(Gate.PAGED_PERMISSIONS) else None
+    limit = ASSET_PAGE if block is not None and block.has(Gate.PAGED_PERMISSIONS) else None
     assets = [asset for asset, _ in islice(books.rows(Asset), limit)]
-    if place is None or len(assets) != limit:
+    if block is None or len(assets) != limit:
         for asset in assets:
             if any(each.covers(code, class_of(books, asset), register_of(asset)) for each, code in plain):
                 set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
     elif before != _plain_scopes(books):
         row = books.row(Flagging, _FLAGGING)
         if row is None:
-            schedule(books, place.time_ms, DueKind.FLAG_ASSETS, NOBODY)
+            schedule(books, block.time_ms, DueKind.FLAG_ASSETS, NOBODY)
         books.put(Flagging, _FLAGGING, Flagging() if row is None else Flagging(row.after, is_stale=bool(row.after)))
 
 
-def put_permission(books: Books, place: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
+def put_permission(books: Books, block: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
     """Create or replace a permission. The caller has authorised the sender, which is ``NOBODY`` for governance.
 
     With ``is_trial``, the assets' flags are not updated.
@@ -431,7 +431,7 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
         raise Refused(Reason.UNKNOWN_PARTY)
     setter = party_of(books, operation.by) or operation.by
     present = books.row(Permission, key)
-    _require_sound(books, operation, place.rules_version, is_new=present is None)
+    _require_sound(books, operation, block.rules_version, is_new=present is None)
     if present is not None and not is_setter(books, operation.by, present):
         raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
     permission = Permission(
@@ -449,16 +449,16 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
     before = _plain_scopes(books)
     books.put(Permission, key, permission)
     if not is_trial:
-        _flag_assets(books, place, before, present, permission)
+        _flag_assets(books, block, before, present, permission)
 
 
-def drop_permission(books: Books, name: str, *, is_trial: bool = False, place: BlockContext | None = None) -> None:
+def drop_permission(books: Books, name: str, *, is_trial: bool = False, block: BlockContext | None = None) -> None:
     """Delete a permission by name, regardless of who set it."""
     present = require_permission(books, name)
     before = _plain_scopes(books)
     books.put(Permission, permission_key(name), None)
     if not is_trial:
-        _flag_assets(books, place, before, present)
+        _flag_assets(books, block, before, present)
 
 
 def require_permission(books: Books, name: str) -> Permission:

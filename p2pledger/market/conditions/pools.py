@@ -125,11 +125,11 @@ def is_emptied(pool: Pool) -> bool:
     return is_ending and not pool.units
 
 
-def store_pool(books: Books, place: BlockContext, asset: bytes, pool: Pool) -> None:
+def store_pool(books: Books, block: BlockContext, asset: bytes, pool: Pool) -> None:
     """Write a pool, and schedule its closure if it is emptied."""
     put_pool(books, asset, pool)
     if is_emptied(pool):
-        schedule(books, place.time_ms, DueKind.CLEAR_POOL, pool_account(asset))
+        schedule(books, block.time_ms, DueKind.CLEAR_POOL, pool_account(asset))
 
 
 def redeem_pool(books: Books, asset: bytes, action: bytes, money: bytes, amount: int) -> None:
@@ -173,21 +173,21 @@ def require_no_pool_account(books: Books, *accounts: bytes) -> None:
 
 
 def add_income(
-    books: Books, place: BlockContext, asset: bytes, action: bytes, money: bytes, amount: int, record_ms: int
+    books: Books, block: BlockContext, asset: bytes, action: bytes, money: bytes, amount: int, record_ms: int
 ) -> None:
     """Record income that has arrived in a confidential pool's account, for the pool's keeper to distribute."""
     if amount:
         key = Income.key(asset, action)
-        row = books.row(Income, key) or Income(money, record_ms, place.time_ms, 0, 0)
+        row = books.row(Income, key) or Income(money, record_ms, block.time_ms, 0, 0)
         books.put(Income, key, replace(row, received=min(row.received + amount, U64_MAX), left=row.left + amount))
 
 
-def add_collected(books: Books, place: BlockContext, asset: bytes, money: bytes, amount: int) -> None:
+def add_collected(books: Books, block: BlockContext, asset: bytes, money: bytes, amount: int) -> None:
     """Add to the income that a pool's keeper is distributing. Only the keeper knows which holders it belongs to.
 
     The money stays in the pool's account.
     """
-    add_income(books, place, asset, pool_income_id(money), money, amount, 0)
+    add_income(books, block, asset, pool_income_id(money), money, amount, 0)
 
 
 class PoolGuard:
@@ -200,12 +200,12 @@ class PoolGuard:
     asset_flags = 0
     account_flags = int(AccountFlag.POOL)
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if not (movement.is_owed or movement.operation in _RECORDED):
             require_no_pool_account(books, movement.target or b"")
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass

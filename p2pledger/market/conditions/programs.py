@@ -82,13 +82,13 @@ class ProgramGuard:
     asset_flags = 0
     account_flags = _PROGRAM
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.operation not in _OWN_OPERATIONS and movement.source and is_program(books, movement.source):
             raise Refused(Reason.PROGRAM_ACCOUNT)
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.target == APPLICATION_ACCOUNT and movement.operation == Transfer.code:
             raise Refused(Reason.PROGRAM_ACCOUNT, "pay the application with a call")
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass

@@ -396,23 +396,23 @@ def conversions(books: Books) -> tuple[Conversion, ...]:
     return () if row is None else row.conversions or (Conversion(row.action, row.asset),)
 
 
-def _put_conversions(books: Books, place: BlockContext, running: Sequence[Conversion]) -> None:
+def _put_conversions(books: Books, block: BlockContext, running: Sequence[Conversion]) -> None:
     if not running:
         books.put(Converting, Converting.key(), None)
-    elif place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    elif block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         books.put(Converting, Converting.key(), Converting(b"", b"", tuple(running)))
     else:
         books.put(Converting, Converting.key(), Converting(running[0].action, running[0].asset))
 
 
-def put_conversion(books: Books, place: BlockContext, action: bytes, row: Conversion | None) -> None:
+def put_conversion(books: Books, block: BlockContext, action: bytes, row: Conversion | None) -> None:
     """Store the conversion of an action, or delete it if ``row`` is None.
 
     Conversions that waited for an asset stop waiting once that asset is no longer being converted.
     """
     running = [each for each in conversions(books) if each.action != action] + ([row] if row else [])
     assets = {each.asset for each in running}
-    _put_conversions(books, place, [x if x.waits_for in assets else replace(x, waits_for=b"") for x in running])
+    _put_conversions(books, block, [x if x.waits_for in assets else replace(x, waits_for=b"") for x in running])
 
 
 def conversion_of(books: Books, action: bytes) -> Conversion | None:
@@ -450,25 +450,25 @@ def closed_before(books: Books, assets: Iterable[bytes], time_ms: int) -> bytes:
     return next((asset for asset, row in closures if row is not None and row.record_ms < time_ms), b"")
 
 
-def grace_period_of(books: Books, place: BlockContext, asset: bytes) -> Closure | None:
+def grace_period_of(books: Books, block: BlockContext, asset: bytes) -> Closure | None:
     """Return the closure of an asset's register if its reorganisation is in its grace period; else None."""
     closure = books.row(Closure, Closure.key(asset))
-    return closure if closure is not None and place.time_ms < closure.grace_end_ms else None
+    return closure if closure is not None and block.time_ms < closure.grace_end_ms else None
 
 
-def register_closed(books: Books, place: BlockContext, asset: bytes) -> Refused:
+def register_closed(books: Books, block: BlockContext, asset: bytes) -> Refused:
     name = asset_text(asset)
-    closure = books.row(Closure, Closure.key(asset)) if place.has(Gate.WAITING_ACTIONS_STAY_LOCAL) else None
+    closure = books.row(Closure, Closure.key(asset)) if block.has(Gate.WAITING_ACTIONS_STAY_LOCAL) else None
     if closure is None:
         return Refused(Reason.REGISTER_CLOSED, f"{name} is being reorganised")
     why = "waits for the record date of" if closure.is_held else "is being reorganised by"  # A receipt keeps 64 bytes.
     return Refused(Reason.REGISTER_CLOSED, f"{name} {why} {closure.action.hex()[:16]}")
 
 
-def require_none_closed(books: Books, place: BlockContext) -> None:
+def require_none_closed(books: Books, block: BlockContext) -> None:
     """Refuse a transaction that has read an asset whose register is closed."""
     for asset in books.assets_read(AssetFlag.CLOSED):
-        raise register_closed(books, place, asset)
+        raise register_closed(books, block, asset)
 
 
 def must_wait(books: Books) -> bool:

@@ -204,7 +204,7 @@ class RestrictionGuard:
     asset_flags = _RESTRICTED
     account_flags = 0
 
-    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
         asset, source, target = movement.asset, movement.source, movement.target
         assert source is not None, "units that leave have a source"
         row = require_restriction(books, asset)
@@ -212,7 +212,7 @@ class RestrictionGuard:
             raise restricted(asset, "no other register")
         if movement.operation == PortHolding.code:
             return  # The customer is the holder before and after.
-        is_owed = movement.is_owed or (movement.is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS))
+        is_owed = movement.is_owed or (movement.is_outturn and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS))
         is_earlier_promise = is_owed and holder_of(books, source) not in row.terms.founders
         if holder_of(books, source) == row.company:
             _require_issuable(books, row, movement)
@@ -226,10 +226,10 @@ class RestrictionGuard:
             if bucket not in (*_UNENCUMBERED, Bucket.SETTLING) and movement.operation not in _RESERVING:
                 raise restricted(asset, f"cannot be {bucket.name.lower().replace('_', ' ')}")
 
-    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.cause is Cause.ARRIVAL:
             raise restricted(movement.asset, "no other register")
-        if movement.target is not None and is_segregated(books, place, movement.target):
+        if movement.target is not None and is_segregated(books, block, movement.target):
             giver = movement.source or require_asset(books, movement.asset).issuer
             if not same_party(books, giver, movement.target):
                 raise restricted(movement.asset, "no program of another party")
@@ -240,7 +240,7 @@ class RestrictionGuard:
                 require_no_takeover(books, row)  # Its buyer has paid in for the present shares and options only.
             _require_issuable(books, row, movement)
 
-    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+    def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         row = require_restriction(books, movement.asset)
         if row.terms.issuable and (used := _delivered_by(books, row, movement)):
             put_restriction(books, replace(row, delivered=min(max(0, row.delivered + used), row.terms.issuable)))

@@ -67,13 +67,13 @@ class Cancellation(PartRow):
 _HORIZON: Final = Horizon.key()
 
 
-def list_cancellation(books: Books, place: BlockContext, identifier: bytes, trade_day: int, time_ms: int = 0) -> None:
+def list_cancellation(books: Books, block: BlockContext, identifier: bytes, trade_day: int, time_ms: int = 0) -> None:
     """Write a ``Cancellation`` for ``time_ms``, by default the block's time.
 
     None is needed if retention was never on, because the sweep's first pass reads every instruction.
     """
-    if place.has(Gate.ORDERED_SWEEP) and books.row(Horizon, _HORIZON) is not None:
-        key = Cancellation.key((time_ms or place.time_ms).to_bytes(8), identifier)
+    if block.has(Gate.ORDERED_SWEEP) and books.row(Horizon, _HORIZON) is not None:
+        key = Cancellation.key((time_ms or block.time_ms).to_bytes(8), identifier)
         books.put(Cancellation, key, Cancellation(trade_day))
 
 
@@ -91,9 +91,9 @@ def horizon_day(books: Books) -> int:
     return 0 if row is None else row.day
 
 
-def remember(books: Books, place: BlockContext, identifier: bytes, day: int = 0) -> None:
+def remember(books: Books, block: BlockContext, identifier: bytes, day: int = 0) -> None:
     """Keep an identifier for the duplicate window, counted from today or from the record's date if that is later."""
-    day = min(max(day, place.time_ms // DAY_MS), LAST_DAY)
+    day = min(max(day, block.time_ms // DAY_MS), LAST_DAY)
     max_entries = MAX_RETIRED_ENTRIES if has_records(books.state) else MAX_ENTRIES
     RetiredIds.add(books, identifier[: RetiredIds.key_width], day.to_bytes(4, "big"), max_entries)
 
@@ -111,7 +111,7 @@ def require_not_retired(books: Books, identifier: bytes) -> None:
         raise Refused(Reason.IDENTIFIER_USED, "by a retired record")
 
 
-def use_identifier(books: Books, place: BlockContext, identifier: bytes) -> None:
+def use_identifier(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Register the identifier of an operation that stores no row, or refuse a repeat with ``identifier_used``.
 
     If retention is off, the identifier is remembered for ever.
@@ -119,7 +119,7 @@ def use_identifier(books: Books, place: BlockContext, identifier: bytes) -> None
     day = RetiredIds.find(books, identifier[: RetiredIds.key_width])
     if day is not None and int.from_bytes(day, "big") >= horizon_day(books):
         raise Refused(Reason.IDENTIFIER_USED)
-    remember(books, place, identifier)
+    remember(books, block, identifier)
 
 
 def require_in_window(books: Books, day: int) -> None:

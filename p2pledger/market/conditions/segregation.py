@@ -31,12 +31,12 @@ from p2pledger.primitives.chain.versions import Gate
 _KEYLESS: Final = int(AccountFlag.POOL | AccountFlag.PROGRAM)
 
 
-def is_segregated(books: Books, place: BlockContext, account: bytes) -> bool:
+def is_segregated(books: Books, block: BlockContext, account: bytes) -> bool:
     """Return whether an account holds its units for others. None does before rules version 6.
 
     A finished program holds them for its heir, so they are the deployer's own if the heir is an account of that party.
     """
-    row = books.account(account) if place.has(Gate.SEGREGATED_ASSETS) else None
+    row = books.account(account) if block.has(Gate.SEGREGATED_ASSETS) else None
     if row is None or not row.flags & _KEYLESS:
         return False
     program = books.row(ProgramRow, ProgramRow.key(account))

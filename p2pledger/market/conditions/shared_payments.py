@@ -42,19 +42,19 @@ def _recorded_elsewhere(payments: list[ActionRow], pending: list[AnnounceAction]
     return {asset for key in keys for asset in recorded[key]}
 
 
-def require_may_cross(books: Books, place: BlockContext, asset: bytes) -> None:
+def require_may_cross(books: Books, block: BlockContext, asset: bytes) -> None:
     """Refuse a crossing while one of the instrument's payments is recorded in some registers only."""
-    payments = _open_payments(books, asset) if place.has(Gate.INCOME_ONCE_ACROSS_REGISTERS) else []
+    payments = _open_payments(books, asset) if block.has(Gate.INCOME_ONCE_ACROSS_REGISTERS) else []
     if _recorded_elsewhere(payments, [row.terms for row in payments if row.status is ActionStatus.ANNOUNCED]):
         raise Refused(Reason.NO_LINK, "a record date has ended in only one of the registers")
 
 
-def require_not_recorded(books: Books, place: BlockContext, terms: AnnounceAction, before: ActionRow | None) -> None:
+def require_not_recorded(books: Books, block: BlockContext, terms: AnnounceAction, before: ActionRow | None) -> None:
     """Refuse to announce a payment that another register has recorded, if units may have crossed since.
 
     ``before`` is the announcement that it corrects, which may have kept units from crossing.
     """
-    if not place.has(Gate.INCOME_ONCE_ACROSS_REGISTERS) or books.row(Flow, terms.asset) is None:
+    if not block.has(Gate.INCOME_ONCE_ACROSS_REGISTERS) or books.row(Flow, terms.asset) is None:
         return
     payments = _open_payments(books, terms.asset)
     others = _recorded_elsewhere(payments, [terms]) - _recorded_elsewhere(payments, [before.terms] if before else [])

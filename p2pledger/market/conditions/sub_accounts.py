@@ -34,7 +34,7 @@ CUSTOMER_OPERATIONS: Final = frozenset(
 
 
 def require_customer_business(
-    books: Books, place: BlockContext, account: bytes, operation: Operation | None, transaction: Sequence[Operation]
+    books: Books, block: BlockContext, account: bytes, operation: Operation | None, transaction: Sequence[Operation]
 ) -> None:
     """Refuse unless a sub-account's broker may sign this operation for it, or without an operation pay its fee.
 
@@ -44,7 +44,7 @@ def require_customer_business(
     if operation is not None and (name := operation_name(type(operation))) not in CUSTOMER_OPERATIONS:
         raise Refused(Reason.BAD_CUSTODY, f"a sub-account cannot sign {name}")
     if (reason := wind_down_reason(books, account)) is not None:
-        place.effort.is_unusual = True
+        block.effort.is_unusual = True
         is_plain = all(isinstance(each, Transfer | Lock | Release) for each in transaction)
         if is_plain or (operation is not None and not operation.is_allowed_for_expelled(account)):
             raise Refused(reason)

@@ -120,10 +120,10 @@ class Trade:
         return {holder_of(books, account) for account in self.consents}
 
 
-def is_bound(books: Books, place: BlockContext, receiver: bytes, agreed: set[bytes]) -> bool:
+def is_bound(books: Books, block: BlockContext, receiver: bytes, agreed: set[bytes]) -> bool:
     """Return whether a receiver's firm or beneficial owner has agreed. Only then can it owe a market claim."""
     firm, owner = Principals.of(books, receiver)
-    return firm in agreed or (owner in agreed and place.has(Gate.CLAIMS_FOLLOW_OWNERS))
+    return firm in agreed or (owner in agreed and block.has(Gate.CLAIMS_FOLLOW_OWNERS))
 
 
 def sale_legs(seller: bytes, buyer: bytes, asset: bytes, units: int, money: bytes, price: int) -> tuple[TradeLeg, ...]:
@@ -131,51 +131,51 @@ def sale_legs(seller: bytes, buyer: bytes, asset: bytes, units: int, money: byte
     return TradeLeg(seller, buyer, asset, units), TradeLeg(buyer, seller, money, price)
 
 
-def check_trade(books: Books, place: BlockContext, trade: Trade) -> None:
+def check_trade(books: Books, block: BlockContext, trade: Trade) -> None:
     """Refuse a trade with ``not_permitted`` or ``over_limit``. Nothing is written."""
-    if not place.has(Gate.TRADES_CHECKED_ALIKE):
+    if not block.has(Gate.TRADES_CHECKED_ALIKE):
         return
     if not books.is_empty(Table.PERMISSIONS):
-        _require_permitted(books, place, trade)
+        _require_permitted(books, block, trade)
     if trade.funding is not Funding.IMMEDIATE:
-        for key, row, amount in active_limits(books, place, trade.legs):
+        for key, row, amount in active_limits(books, block, trade.legs):
             if trade.funding is Funding.ON_CREDIT or key[0] == LimitKind.TRUST:
                 require_within(books, key, row, amount)
 
 
-def _require_permitted(books: Books, place: BlockContext, trade: Trade) -> None:
+def _require_permitted(books: Books, block: BlockContext, trade: Trade) -> None:
     sides, largest = trade.sides(books), Counter[tuple[bytes, bytes]]()
     for leg in trade.legs:
         for account in leg.deliverer, leg.receiver:
             if account in sides:
                 largest[account, leg.asset] = max(largest[account, leg.asset], min(leg.amount, U64_MAX))
     for (account, asset), amount in largest.items():
-        permissions.require_side(books, place, account, sides[account], asset, amount)
-        permissions.require_customer(books, place, account, sides[account], asset, amount)
+        permissions.require_side(books, block, account, sides[account], asset, amount)
+        permissions.require_customer(books, block, account, sides[account], asset, amount)
 
 
-def ex_actions(books: Books, place: BlockContext, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
+def ex_actions(books: Books, block: BlockContext, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
     """Yield (identifier, row) for each dividend of an asset whose ex-date has begun, and record date has not ended.
 
     A bonus issue counts until its conversion, because a late task may still deliver old units after the record date.
     """
-    if not place.has(Gate.EX_DATE_ON_EVERY_ROUTE) or not asset_flags(books, asset) & AssetFlag.CLAIMS.value:
+    if not block.has(Gate.EX_DATE_ON_EVERY_ROUTE) or not asset_flags(books, asset) & AssetFlag.CLAIMS.value:
         return
     days = books.row(ClaimDays, ClaimDays.key(asset))
-    if days is None or days.made_from > place.time_ms // DAY_MS + 1:  # No time zone is a whole day ahead.
+    if days is None or days.made_from > block.time_ms // DAY_MS + 1:  # No time zone is a whole day ahead.
         return
     for identifier in open_actions_of(books, asset):
         row = require_action(books, identifier)
-        if row.status is ActionStatus.ANNOUNCED and row.ex_ms <= place.time_ms < row.record_ms:
+        if row.status is ActionStatus.ANNOUNCED and row.ex_ms <= block.time_ms < row.record_ms:
             yield identifier, row
-    if (bonus := bonus_gone_ex(books, asset, place.time_ms)) is not None:
+    if (bonus := bonus_gone_ex(books, asset, block.time_ms)) is not None:
         yield bonus.terms.id, require_action(books, bonus.terms.id)
 
 
-def _gone_ex(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> Iterator[tuple[bytes, ActionRow]]:
+def _gone_ex(books: Books, block: BlockContext, asset: bytes, priced_ms: int) -> Iterator[tuple[bytes, ActionRow]]:
     """Yield (identifier, row) for each open dividend of an asset whose ex-date has begun since a price was set."""
     for identifier, row in ex_dated_actions(books, asset):
-        if priced_ms < row.ex_ms <= place.time_ms:
+        if priced_ms < row.ex_ms <= block.time_ms:
             yield identifier, row
 
 
@@ -188,38 +188,38 @@ def _old_price(asset: bytes) -> Refused:
     return Refused(Reason.LATE, f"priced before the ex-date of {asset_text(asset)}")
 
 
-def is_old_price(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> bool:
-    is_earlier = place.has(Gate.PRICES_KEEP_THEIR_DATE) and 0 < priced_ms < place.time_ms
+def is_old_price(books: Books, block: BlockContext, asset: bytes, priced_ms: int) -> bool:
+    is_earlier = block.has(Gate.PRICES_KEEP_THEIR_DATE) and 0 < priced_ms < block.time_ms
     if not (is_earlier and asset_flags(books, asset) & AssetFlag.CLAIMS.value):
         return False
-    return _includes_closed_dividend(books, asset, priced_ms) or any(_gone_ex(books, place, asset, priced_ms))
+    return _includes_closed_dividend(books, asset, priced_ms) or any(_gone_ex(books, block, asset, priced_ms))
 
 
-def require_current_price(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> None:
+def require_current_price(books: Books, block: BlockContext, asset: bytes, priced_ms: int) -> None:
     """Refuse with ``late`` if the asset has gone ex since its buyer set the price. ``priced_ms`` is 0 if unknown.
 
     That price includes the dividend, which a seller who agrees only now expects to keep.
     """
-    if is_old_price(books, place, asset, priced_ms):
+    if is_old_price(books, block, asset, priced_ms):
         raise _old_price(asset)
 
 
-def note_ex_claims(books: Books, place: BlockContext, trade: Trade) -> None:
+def note_ex_claims(books: Books, block: BlockContext, trade: Trade) -> None:
     """Make each buyer of a trade that settles now owe its seller the dividends that were ex when they agreed."""
-    actions = {asset: [*ex_actions(books, place, asset)] for asset in {leg.asset for leg in trade.legs}}
+    actions = {asset: [*ex_actions(books, block, asset)] for asset in {leg.asset for leg in trade.legs}}
     if not any(actions.values()):
         return
     agreed = trade.parties(books)
     for seller, buyer, asset, units in trade.legs:
         # Programs and pools hold units for others, and have no debts.
-        if is_bound(books, place, buyer, agreed) and not account_flags(books, seller, buyer) & _SEGREGATED:
+        if is_bound(books, block, buyer, agreed) and not account_flags(books, seller, buyer) & _SEGREGATED:
             for identifier, action in actions[asset]:
-                if action.ex_ms <= (trade.priced_ms or place.time_ms):
-                    place.effort.is_unusual = True
-                    _add_claim(books, place, identifier, action, MarketClaim(buyer, seller, units))
+                if action.ex_ms <= (trade.priced_ms or block.time_ms):
+                    block.effort.is_unusual = True
+                    _add_claim(books, block, identifier, action, MarketClaim(buyer, seller, units))
 
 
-def note_cum_claims(books: Books, place: BlockContext, trade: Trade) -> None:
+def note_cum_claims(books: Books, block: BlockContext, trade: Trade) -> None:
     """Make each seller of a trade that settles now pass on the recorded dividends that its price includes.
 
     Refuse with ``late`` if such a dividend has closed, or was for units that have since been reorganised.
@@ -227,16 +227,16 @@ def note_cum_claims(books: Books, place: BlockContext, trade: Trade) -> None:
     for seller, buyer, asset, units in trade.legs if trade.priced_ms else ():
         if _includes_closed_dividend(books, asset, trade.priced_ms):
             raise _old_price(asset)
-        for identifier, action in _gone_ex(books, place, asset, trade.priced_ms):
-            if action.is_recorded_by(place.time_ms):
+        for identifier, action in _gone_ex(books, block, asset, trade.priced_ms):
+            if action.is_recorded_by(block.time_ms):
                 if changes_since(books, asset, action.record_ms - 1):
                     raise _old_price(asset)
-                _add_claim(books, place, identifier, action, MarketClaim(seller, buyer, units))
+                _add_claim(books, block, identifier, action, MarketClaim(seller, buyer, units))
 
 
-def _add_claim(books: Books, place: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> None:
+def _add_claim(books: Books, block: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> None:
     """Add to the claim that a block's trades between two accounts have given rise to."""
-    named = b"\0ex" + place.height.to_bytes(8, "big") + claim.debtor + claim.creditor + identifier
+    named = b"\0ex" + block.height.to_bytes(8, "big") + claim.debtor + claim.creditor + identifier
     reference = tagged_hash(OBJECT_TAG, named)
     for number in count():
         key = MarketClaim.key(reference, number.to_bytes(4, "big"), identifier)

@@ -185,7 +185,7 @@ class Valuation:
 
 
 def owed_for(
-    books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, publishers: tuple[bytes, ...] = ()
+    books: Books, block: BlockContext, change: Change, units: int, creditor: bytes, publishers: tuple[bytes, ...] = ()
 ) -> dict[bytes, int]:
     """Return the amounts, by asset, that replace a debt of ``units`` in a reorganisation.
 
@@ -195,23 +195,23 @@ def owed_for(
     elected it. Without a price, the debtor owes the rights until one is published (``lapse_of``).
     """
     terms = change.terms
-    if terms.kind is not ReorganisationKind.EXERCISE or terms.default or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if terms.kind is not ReorganisationKind.EXERCISE or terms.default or not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return change.outturn(units)
     exercise = Change(books, terms, change.circulating, 1)
     if terms.price:
-        price = _price_of_right(books, place, exercise, publishers)
+        price = _price_of_right(books, block, exercise, publishers)
         asset, amount = (terms.asset, units) if price is None else (terms.money, int(units * price))
         return {asset: amount} if amount else {}
     try:
         for asset in exercise.others:
-            claims.judge(books, place, asset, beneficial_owner_of(books, creditor))
+            claims.judge(books, block, asset, beneficial_owner_of(books, creditor))
     except Refused:
         return {}
     return exercise.outturn(units)
 
 
 def _price_of_right(
-    books: Books, place: BlockContext, exercise: Change, publishers: tuple[bytes, ...]
+    books: Books, block: BlockContext, exercise: Change, publishers: tuple[bytes, ...]
 ) -> Fraction | None:
     """Return a right's last price in the subscription money, or else the gain from exercising it; None if unknown.
 
@@ -223,7 +223,7 @@ def _price_of_right(
         register = books.register(register_of(asset))
         assert register is not None, "the state is broken: an asset without a register"
         prices = books, replace(fixed, publishers=(register.depository, *publishers)), terms.money, terms.record_day
-        version, currency = place.rules_version, currency_of(terms.money)
+        version, currency = block.rules_version, currency_of(terms.money)
         return Valuation(*prices, is_historic=True, rules_version=version, assumed_currency=currency).price(asset)
 
     def value(fixed: Published) -> Fraction:
@@ -232,7 +232,7 @@ def _price_of_right(
         return share.ratio * max(price(fixed, share.asset) - exercise.price, Fraction(0))
 
     due_ms = U64_MAX
-    if place.has(Gate.FIXINGS_KEEP_THEIR_TIME):
+    if block.has(Gate.FIXINGS_KEEP_THEIR_TIME):
         lapses = (at_ms for at_ms, each in timed_changes(books, terms.asset, 0) if each.terms == terms)
         due_ms = next(lapses, 0) or require_action(books, exercise.id).record_ms
     try:
@@ -241,18 +241,18 @@ def _price_of_right(
         return None
 
 
-def lapse_of(books: Books, place: BlockContext, asset: bytes) -> Change | None:
+def lapse_of(books: Books, block: BlockContext, asset: bytes) -> Change | None:
     """Return the reorganisation in which the subscription right ``asset`` lapsed, if exercising it had a price.
 
     Otherwise return None. The result is used to value debts that are still owed in the right.
     """
-    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not require_asset(books, asset).flags & AssetFlag.MATURED:
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not require_asset(books, asset).flags & AssetFlag.MATURED:
         return None
     return next((change for change in changes_since(books, asset) if change.terms.price), None)
 
 
 def owed_since(
-    books: Books, place: BlockContext, asset: bytes, units: int, time_ms: int, creditor: bytes
+    books: Books, block: BlockContext, asset: bytes, units: int, time_ms: int, creditor: bytes
 ) -> Counter[bytes]:
     """Return the amounts, by asset, that a debt of ``units`` at a past time has become (see ``owed_for``)."""
-    return outturn_since(books, asset, units, time_ms, convert=partial(owed_for, books, place, creditor=creditor))
+    return outturn_since(books, asset, units, time_ms, convert=partial(owed_for, books, block, creditor=creditor))

@@ -25,29 +25,29 @@ from p2pledger.primitives.schema.forms import Operation
 
 
 def require_registers_open(
-    books: Books, place: BlockContext, operation: Operation, *, is_protective: bool = False
+    books: Books, block: BlockContext, operation: Operation, *, is_protective: bool = False
 ) -> None:
     """Refuse an operation with ``register_closed``, if it has read an asset whose register is closed to it."""
-    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
-        require_none_closed(books, place)
+    if not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        require_none_closed(books, block)
     elif isinstance(operation, Order) and operation.asset and not (operation.party or operation.account):
         require_room_for_freeze(books, operation.asset)
     elif isinstance(operation, Order):
         for asset in books.assets_read(AssetFlag.CLOSED) if operation.target else ():
-            require_no_paged_seizure(books, place, asset)
+            require_no_paged_seizure(books, block, asset)
     elif not isinstance(operation, Appeal | FreezeNotes | ReleaseNotes):
         for asset in books.assets_read(AssetFlag.CLOSED):
             if asset in converting_assets(books) or not _is_open_while_waiting(
-                books, place, operation, asset, is_protective
+                books, block, operation, asset, is_protective
             ):
-                raise register_closed(books, place, asset)
+                raise register_closed(books, block, asset)
 
 
 def _is_open_while_waiting(
-    books: Books, place: BlockContext, operation: Operation, asset: bytes, is_protective: bool
+    books: Books, block: BlockContext, operation: Operation, asset: bytes, is_protective: bool
 ) -> bool:
     if isinstance(operation, ExerciseOptions):
-        return grace_period_of(books, place, asset) is not None
+        return grace_period_of(books, block, asset) is not None
     movements = (each for each in books.report_entries if isinstance(each, Movement) and each.asset == asset)
     changes_hands = any(each.source != each.target and each.cause is not Cause.ORDER for each in movements)
     is_allowed = is_protective or operation.is_allowed_in_market_stop() or isinstance(operation, FundAction)

@@ -48,16 +48,16 @@ class _Delivery(NamedTuple):
     is_allocation: bool = False
 
 
-def conclude_plain_trade(books: Books, place: BlockContext, operations: Sequence[Operation]) -> None:
+def conclude_plain_trade(books: Books, block: BlockContext, operations: Sequence[Operation]) -> None:
     """Check the plain trade, if any, of a transaction whose operations have run, and note its market claims."""
-    if not place.has(Gate.TRADES_CHECKED_ALIKE):
+    if not block.has(Gate.TRADES_CHECKED_ALIKE):
         return
     if len(operations) == 1 and type(operations[0]) is CallApplication and len(books.report_entries) < 2:
         return  # A trade needs two movements. This is the usual call, so it skips the search.
-    check_prepared_prices(books, place, operations, _conclude(books, place, operations))
+    check_prepared_prices(books, block, operations, _conclude(books, block, operations))
 
 
-def _conclude(books: Books, place: BlockContext, operations: Sequence[Operation]) -> Sequence[TradeLeg]:
+def _conclude(books: Books, block: BlockContext, operations: Sequence[Operation]) -> Sequence[TradeLeg]:
     """Return the legs of the plain trade, or none if no rule concerns its assets."""
     moved = [
         TradeLeg(each.source, each.target, each.asset, each.amount)
@@ -65,7 +65,7 @@ def _conclude(books: Books, place: BlockContext, operations: Sequence[Operation]
         if type(each) is Movement and each.source and each.target and _is_plain(each)
     ]
     moved += [TradeLeg(x.payer, x.payee, x.source_asset, x.amount) for x in operations if type(x) is PayAcross]
-    by_owner = place.has(Gate.CLAIMS_FOLLOW_OWNERS)
+    by_owner = block.has(Gate.CLAIMS_FOLLOW_OWNERS)
     allocations = [each for each in operations if by_owner and type(each) is Allocate]
     assets = {leg.asset for leg in moved} | {each.asset for each in allocations}
     if len(assets) < 2 or not (presumed_flags(books) or any(asset_flags(books, each) & _RULED for each in assets)):
@@ -76,12 +76,12 @@ def _conclude(books: Books, place: BlockContext, operations: Sequence[Operation]
     sold = _paid_deliveries(deliveries, by_owner=by_owner)
     consents = {account: Transfer.code for each in sold for account in (each.leg.deliverer, each.leg.receiver)}
     # An allocation has met permissions of its own.
-    check_trade(books, place, Trade([each.leg for each in sold if not each.is_allocation], consents))
+    check_trade(books, block, Trade([each.leg for each in sold if not each.is_allocation], consents))
     for each in sold:
-        if each.is_allocation and _is_pooled(books, each) and any(ex_actions(books, place, each.leg.asset)):
+        if each.is_allocation and _is_pooled(books, each) and any(ex_actions(books, block, each.leg.asset)):
             raise Refused(Reason.BAD_CUSTODY, "a customer trades ex-dividend only in a sub-account")
     trade = Trade([each.leg for each in sold], consents)
-    note_ex_claims(books, place, trade)
+    note_ex_claims(books, block, trade)
     return trade.legs
 
 

@@ -25,7 +25,7 @@ from p2pledger.primitives.schema.forms import Operation
 
 
 def check_prepared_prices(
-    books: Books, place: BlockContext, operations: Sequence[Operation], plain_trade: Sequence[TradeLeg]
+    books: Books, block: BlockContext, operations: Sequence[Operation], plain_trade: Sequence[TradeLeg]
 ) -> None:
     """Refuse an executed transaction with ``late`` if it buys an asset that has gone ex since it was prepared."""
     posted_ms = min(filter(None, (_posted_ms(books, each) for each in operations[:2])), default=0)
@@ -42,7 +42,7 @@ def check_prepared_prices(
         elif isinstance(each, PostDraft) and (draft := books.row(DraftRow, key := DraftRow.key(each.id))):
             books.put(DraftRow, key, replace(draft, posted_ms=posted_ms))
     for asset in dict.fromkeys(bought):
-        require_current_price(books, place, asset, posted_ms)
+        require_current_price(books, block, asset, posted_ms)
 
 
 def _posted_ms(books: Books, operation: Operation) -> int:

@@ -38,10 +38,10 @@ from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.schema.forms import Operation
 
 
-def is_protective(books: Books, place: BlockContext, operation: Operation) -> bool:
+def is_protective(books: Books, block: BlockContext, operation: Operation) -> bool:
     """Return whether an operation only lowers its sender's risk. ``books`` is the state before it."""
     condition = PROTECTIVE_IF.get(type(operation))
-    return condition is not None and place.has(Gate.PROTECTION_IN_STOPS) and condition(books, operation)
+    return condition is not None and block.has(Gate.PROTECTION_IN_STOPS) and condition(books, operation)
 
 
 def _lowers_limit(books: Books, operation: SetLimit) -> bool:

@@ -9,7 +9,7 @@ decides whether the rules in Python are needed, which take a hundred times longe
     GUARDED      meets any other flag                          always                ``block_full``
 
 From rules version 6 on, orders and debts count only in the assets that they concern, and more transactions are simple.
-For instructions and trading orders the rules themselves report an unusual case (``Effort`` in ledger/rule.py), which
+For instructions and trading orders the rules themselves report an unusual case (``WorkMeter`` in ledger/rule.py), which
 makes the transaction GUARDED. Their everyday refusals are free. Every transaction that runs in Python, simple or not,
 also pays for the matches and searches that its charge does not cover.
 
@@ -86,62 +86,62 @@ class Guarding(IntEnum):
     GUARDED = 2
 
 
-def guarding_of(books: Books, transaction: Transaction, place: BlockContext) -> Guarding:
+def guarding_of(books: Books, transaction: Transaction, block: BlockContext) -> Guarding:
     """Return a transaction's surcharge class, judged on the state before it.
 
     A transaction that is not simple is UNGUARDED, because its base charge already covers running in Python.
     """
-    if not is_simple(transaction.operations, place.rules_version):
+    if not is_simple(transaction.operations, block.rules_version):
         return Guarding.UNGUARDED
     if current_stop(books) is not None:
         return Guarding.GUARDED
-    of_operations = (_of_operation(books, place, each) for each in transaction.operations)
-    return max(_of_accounts(place, account_flags(books, transaction.fee_payer)), *of_operations)
+    of_operations = (_of_operation(books, block, each) for each in transaction.operations)
+    return max(_of_accounts(block, account_flags(books, transaction.fee_payer)), *of_operations)
 
 
-def _of_operation(books: Books, place: BlockContext, operation: Operation) -> Guarding:
+def _of_operation(books: Books, block: BlockContext, operation: Operation) -> Guarding:
     match operation:
         case Transfer():
-            return _of_holdings(books, place, operation.asset, operation.source, operation.target)
+            return _of_holdings(books, block, operation.asset, operation.source, operation.target)
         case Lock() | Release():
-            return _of_holdings(books, place, operation.asset, operation.account, operation.controller)
-        case Allocate() if _is_usual_allocation(books, place, operation):
-            found = _of_holdings(books, place, operation.asset, operation.account, holder_of(books, operation.account))
+            return _of_holdings(books, block, operation.asset, operation.account, operation.controller)
+        case Allocate() if _is_usual_allocation(books, block, operation):
+            found = _of_holdings(books, block, operation.asset, operation.account, holder_of(books, operation.account))
         case Cross() if not any(_is_reorganised(books, asset) for asset in (operation.asset, operation.target)):
             found = max(
-                _of_holdings(books, place, each, operation.account) for each in (operation.asset, operation.target)
+                _of_holdings(books, block, each, operation.account) for each in (operation.asset, operation.target)
             )
         case Instruct() | Settle() | EnterTradingOrder() | CancelTradingOrder() | AppendEntry():
-            found = _of_accounts(place, account_flags(books, operation.by))
+            found = _of_accounts(block, account_flags(books, operation.by))
         case Affirm():
-            found = _of_accounts(place, account_flags(books, operation.account))
+            found = _of_accounts(block, account_flags(books, operation.account))
         case _:
             found = Guarding.GUARDED
     return max(found, Guarding.RULED)
 
 
-def _of_accounts(place: BlockContext, flags: int) -> Guarding:
-    if not place.has(Gate.FLAGS_BY_ASSET):
+def _of_accounts(block: BlockContext, flags: int) -> Guarding:
+    if not block.has(Gate.FLAGS_BY_ASSET):
         return Guarding.GUARDED if flags else Guarding.UNGUARDED
     return Guarding.GUARDED if flags & ~RULED_ACCOUNT else Guarding.RULED if flags & ~BY_ASSET else Guarding.UNGUARDED
 
 
-def _of_holdings(books: Books, place: BlockContext, asset: bytes, *accounts: bytes) -> Guarding:
+def _of_holdings(books: Books, block: BlockContext, asset: bytes, *accounts: bytes) -> Guarding:
     flags, of_asset = account_flags(books, *accounts), asset_flags(books, asset)
     if of_asset & ~RULED_ASSET or is_concerned(books, flags, asset, *accounts):
         return Guarding.GUARDED
     is_ruled = of_asset or (presumed_flags(books) and books.asset(asset) is not None)
-    return max(_of_accounts(place, flags), Guarding.RULED if is_ruled else Guarding.UNGUARDED)
+    return max(_of_accounts(block, flags), Guarding.RULED if is_ruled else Guarding.UNGUARDED)
 
 
-def _is_usual_allocation(books: Books, place: BlockContext, operation: Allocate) -> bool:
+def _is_usual_allocation(books: Books, block: BlockContext, operation: Allocate) -> bool:
     """Return whether an allocation of omnibus shares is routine.
 
     It is routine if no vote has changed who may allocate, and no seizure, order or sub-account affects the shares.
     """
     if books.row(ArticleRow, ArticleRow.key(operation.article.name.encode())) is not None:
         return False
-    target = operation.target if place.has(Gate.CUSTOMERS_ARE_OWNERS) else b""
+    target = operation.target if block.has(Gate.CUSTOMERS_ARE_OWNERS) else b""
     if any(sub_account_of(books, operation.account, each) for each in (operation.source, target)):
         return False
     owners = filter(None, (operation.account, operation.source, target))
@@ -172,10 +172,10 @@ class Surcharges:
     """
 
     def __init__(
-        self, branch: core.Branch, place: BlockContext, batches: Sequence[core.Columns], max_work: int, work: int
+        self, branch: core.Branch, block: BlockContext, batches: Sequence[core.Columns], max_work: int, work: int
     ) -> None:
         """Start a block's budget. ``max_work`` is the block's limit, and ``work`` the static work of its batches."""
-        self._branch, self._place = branch, place
+        self._branch, self._block = branch, block
         self._budget = max(max_work - work, max_work // 4, 1)
         self._makers = len({columns.maker for columns in batches})
         self._by_maker = Counter[bytes]()
@@ -200,14 +200,14 @@ class Surcharges:
     def admit(self, maker: bytes, transaction: Transaction) -> bool:
         """Return whether a transaction may run now. If so, call ``charge`` after it."""
         has_room = self.has_room(maker)
-        self._guarding = guarding_of(Books(self._branch), transaction, self._place)
-        if self._place.has(Gate.SIMPLE_DEALINGS):
-            self._place.effort.begin(MAX_EFFORT if has_room else 0, is_simple=bool(self._guarding))
+        self._guarding = guarding_of(Books(self._branch), transaction, self._block)
+        if self._block.has(Gate.SIMPLE_DEALINGS):
+            self._block.effort.begin(MAX_EFFORT if has_room else 0, is_simple=bool(self._guarding))
         return has_room or not self._guarding
 
     def charge(self, maker: bytes, transaction: Transaction, receipt: Receipt, size_bytes: int) -> None:
         """Charge the surcharge, if any, of the transaction that was admitted last."""
-        effort, guarding, operations = self._place.effort, self._guarding, transaction.operations
+        effort, guarding, operations = self._block.effort, self._guarding, transaction.operations
         is_unusual = effort.is_counted and effort.is_unusual
         if guarding is Guarding.RULED and not is_unusual and _is_free(operations, receipt):
             return
@@ -216,5 +216,5 @@ class Surcharges:
             surcharge += surcharge_of(operations, self._branch.count(Table.PERMISSIONS), size_bytes)
         self.spent += surcharge
         self._by_maker[maker] += surcharge
-        if self._place.has(Gate.SIMPLE_DEALINGS):
+        if self._block.has(Gate.SIMPLE_DEALINGS):
             self._largest = max(self._largest, surcharge)

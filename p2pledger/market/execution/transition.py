@@ -173,28 +173,28 @@ def _execute(
     require_known_version(header.protocol_version, header.height)
     spec, terms = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent)
     gas, most_work = GasBudget(block_gas(spec, terms), len({each.maker for each in batches})), terms.block_work
-    place = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas, parent=parent)
-    if place.has(Gate.FAULTS_ARE_CONTAINED):
+    block = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas, parent=parent)
+    if block.has(Gate.FAULTS_ARE_CONTAINED):
         require_default_interpreter()
     parameters = spec.parameters
     window, least_fee = parameters.replay_window, parameters.least_fee
     with parent.branch() as branch:
         elections.open_block(branch, header, spec)
         # An expired transaction is refused by its height alone. Each block forgets more than it adds.
-        limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if place.has(Gate.PAGED_EXPIRY) else None
-        branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"), limit)
-        forget_finished_orders(branch, place, limit)
-        if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
-            forget_ended_offers(branch, place, limit or _MAX_FORGOTTEN)
-        if place.has(Gate.IDEMPOTENCY_KEYS):
-            forget_keys(branch, place, limit or _MAX_FORGOTTEN, has_transactions=any(each.count for each in batches))
-        if place.has(Gate.FIRMS_MATCH):
+        limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if block.has(Gate.PAGED_EXPIRY) else None
+        branch.delete_below(Table.REPLAY, block.height.to_bytes(8, "big"), limit)
+        forget_finished_orders(branch, block, limit)
+        if block.has(Gate.OFFERS_KEEP_THEIR_TERMS):
+            forget_ended_offers(branch, block, limit or _MAX_FORGOTTEN)
+        if block.has(Gate.IDEMPOTENCY_KEYS):
+            forget_keys(branch, block, limit or _MAX_FORGOTTEN, has_transactions=any(each.count for each in batches))
+        if block.has(Gate.FIRMS_MATCH):
             forget_trade_keys(branch, limit or _MAX_FORGOTTEN)
         if spec.application:
-            forget_results(branch, place, limit or _MAX_FORGOTTEN)
+            forget_results(branch, block, limit or _MAX_FORGOTTEN)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
             execute_restart(parent, branch, restart, spec.restarted)
-        due = run_due(branch, place, in_bulk=in_bulk)
+        due = run_due(branch, block, in_bulk=in_bulk)
         faults = _Faults([*due.faults], in_bulk and is_compiled(branch))
         all_codes: list[bytes] = []
         rules: dict[int, str] = {}
@@ -204,15 +204,15 @@ def _execute(
         chain_id = int.from_bytes(spec.network_id, "big")
         done = 0
         fees = 0
-        works = [sum(columns.work(cost_tables(place.rules_version))) if most_work else 0 for columns in batches]
+        works = [sum(columns.work(cost_tables(block.rules_version))) if most_work else 0 for columns in batches]
         block_work = sum([work for work in works if work <= most_work])
         budget = DueBudget(parameters.due_per_block - due.cost) if most_work else None
         surcharges = None
-        if block_work and place.has(Gate.SURCHARGES):
-            surcharges = Surcharges(branch, place, batches, max_work := block_limits(parent).work, block_work)
+        if block_work and block.has(Gate.SURCHARGES):
+            surcharges = Surcharges(branch, block, batches, max_work := block_limits(parent).work, block_work)
             gas.limit_to_work(max_work - block_work)
         fitting = [columns for columns, work in zip(batches, works, strict=True) if work <= most_work]
-        decoded = verify_ahead(Books(branch), place, () if due.defers_transactions else fitting)
+        decoded = verify_ahead(Books(branch), block, () if due.defers_transactions else fitting)
         for columns, work in zip(batches, works, strict=True):
             codes = bytearray(4 * columns.count)
             at, gas.maker = 0, columns.maker
@@ -226,21 +226,21 @@ def _execute(
                 elif in_bulk and not is_stopped(branch):
                     mode = 0 if surcharges is None else surcharges.mode(columns.maker)
                     at = branch.execute_plain(
-                        *(columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version),
-                        *(mode, place.matches.left, gas.to_core_tuple(chain_id)),
+                        *(columns, at, block.height, window, least_fee, codes, block.time_ms, block.rules_version),
+                        *(mode, block.matches.left, gas.to_core_tuple(chain_id)),
                     )
                     count, used, emitted, records = branch.calls_run
                     if count:
                         gas.count_calls(count, used, emitted)
                         calls.append((done, records))
-                    place.matches.left = branch.matches_left
+                    block.matches.left = branch.matches_left
                     for index, rule in branch.rules_named:
                         rules[done + index] = rule
                     if branch.dealings_written or branch.dealings_moved:
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
                 elif in_bulk and surcharges and not surcharges.has_room(columns.maker):
                     # In a stop every simple transaction is deferred now. Decoding a block of them would take too long.
-                    simple = simple or columns.work(simple_flag_tables(place.rules_version))
+                    simple = simple or columns.work(simple_flag_tables(block.rules_version))
                     while at < columns.count and simple[at]:
                         codes[4 * at : 4 * at + 4] = _BLOCK_FULL
                         at += 1
@@ -252,14 +252,14 @@ def _execute(
                     if lacks_room or (claims is not None and not only_claims(branch, signed)):
                         receipt, books, paid, rule = _deferred(signed), None, 0, ""
                     else:
-                        receipt, books, paid, rule = _execute_one(branch, signed, place, budget, faults)
+                        receipt, books, paid, rule = _execute_one(branch, signed, block, budget, faults)
                         if surcharges:
                             surcharges.charge(columns.maker, signed.transaction, receipt, len(data))
                     if receipt.code == Reason.BLOCK_FULL:
                         try:
-                            books = claim_deferred(branch, signed, place)
+                            books = claim_deferred(branch, signed, block)
                         except Exception as error:
-                            faults.contain(error, signed, place)
+                            faults.contain(error, signed, block)
                     if books is not None:
                         books.post(branch)
                     told[done + at] = () if books is None else tuple(books.report_entries)
@@ -272,21 +272,21 @@ def _execute(
             all_codes.append(bytes(codes))
             done += columns.count
         last = Books(branch)
-        schedule_retries(last, place, parent, branch)
+        schedule_retries(last, block, parent, branch)
         if not is_stopped(branch):
-            note_backdated(last, place, next_due_ms(branch))
+            note_backdated(last, block, next_due_ms(branch))
         last.post(branch)
         _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
         # One maker can spend only half of the budget, and that must count as a full block.
         block_work += 2 * surcharges.spent if surcharges else 0
         block_work += gas.spent // GAS_PER_WORK if most_work else 0
-        count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
-        if place.has(Gate.TRADE_RECORDS):
+        count_block(parent, branch, block, sum(len(columns.data) for columns in batches), block_work)
+        if block.has(Gate.TRADE_RECORDS):
             branch.pack_trades(parent)
         version = branch.commit()
-    version = wake_queues(parent, version, place)
-    version, index_faults = update_indexes(CATALOGUE.indexes, parent, version, place, in_bulk=in_bulk)
-    faults.found.extend([*index_faults, *place.application_faults])
+    version = wake_queues(parent, version, block)
+    version, index_faults = update_indexes(CATALOGUE.indexes, parent, version, block, in_bulk=in_bulk)
+    faults.found.extend([*index_faults, *block.application_faults])
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else NO_RULES
@@ -341,17 +341,17 @@ def simulate(
         signed = SignedTransaction.decode(signed, limit_bytes=spec.parameters.max_transaction_bytes)
     spec = spec_in_force(spec, version, rules_version)
     gas = GasBudget(block_gas(spec, capacity_terms(version)), is_trial=True)
-    place = BlockContext(height, time_ms, spec, rules_version, gas=gas)
+    block = BlockContext(height, time_ms, spec, rules_version, gas=gas)
     # Sooner or later a block has some left for it.
-    budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
-    due_ms = next_work_ms(version, place)
+    budget = DueBudget(block.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
+    due_ms = next_work_ms(version, block)
     faults = _Faults([], core_declines=True)  # A forecast cannot fork the chain.
     is_due = due_ms is not None and due_ms <= time_ms
-    reads_total = spec.engine == "pos" and place.has(Gate.LAST_STAKE_STAYS)
+    reads_total = spec.engine == "pos" and block.has(Gate.LAST_STAKE_STAYS)
     reads_total = reads_total and any(isinstance(each, Unstake) for each in signed.transaction.operations)
-    own = place  # Scheduled tasks have no limit on effort.
-    if budget is not None and place.has(Gate.SIMPLE_DEALINGS):
-        own = replace(place, effort=WorkMeter())
+    own = block  # Scheduled tasks have no limit on effort.
+    if budget is not None and block.has(Gate.SIMPLE_DEALINGS):
+        own = replace(block, effort=WorkMeter())
         own.effort.begin(MAX_EFFORT, is_simple=is_simple(signed.transaction.operations, rules_version))
     if not is_due and not reads_total:
         receipt, _, _, rule = _execute_one(version, signed, own, budget, faults)
@@ -360,7 +360,7 @@ def simulate(
             if reads_total:
                 advance_total(branch, spec.parameters.difficulty_window)
             receipt, rule = _deferred(signed), ""
-            if not is_due or not run_due(branch, place).defers_transactions or only_claims(branch, signed):
+            if not is_due or not run_due(branch, block).defers_transactions or only_claims(branch, signed):
                 receipt, _, _, rule = _execute_one(branch, signed, own, budget, faults)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
 
@@ -383,22 +383,22 @@ def rehearse(
     faults, has_budget = _Faults([], core_declines=True), bool(capacity_terms(version).block_work)
     with version.branch() as branch:
         for signed in transactions:
-            place = BlockContext(height, time_ms, spec, rules_version, parent=version)
+            block = BlockContext(height, time_ms, spec, rules_version, parent=version)
             budget = DueBudget(spec.parameters.due_per_block) if has_budget else None
-            if has_budget and place.has(Gate.SIMPLE_DEALINGS):
-                place = replace(place, effort=WorkMeter())
-                place.effort.begin(MAX_EFFORT, is_simple=is_simple(signed.transaction.operations, rules_version))
+            if has_budget and block.has(Gate.SIMPLE_DEALINGS):
+                block = replace(block, effort=WorkMeter())
+                block.effort.begin(MAX_EFFORT, is_simple=is_simple(signed.transaction.operations, rules_version))
             current = replace(signed, transaction=replace(signed.transaction, valid_until=height))
-            receipt, books, _, rule = _execute_one(branch, current, place, budget, faults)
+            receipt, books, _, rule = _execute_one(branch, current, block, budget, faults)
             if books is not None:
                 books.post(branch)
             results.append((receipt, rule))
     return results
 
 
-def try_transaction(version: core.Version, signed: SignedTransaction, place: BlockContext) -> tuple[Receipt, str]:
+def try_transaction(version: core.Version, signed: SignedTransaction, block: BlockContext) -> tuple[Receipt, str]:
     """Return a transaction's receipt and refusing rule on this state. Unlike ``simulate``, it runs no tasks first."""
-    receipt, _, _, rule = _execute_one(version, signed, place, None, _Faults([], core_declines=True))
+    receipt, _, _, rule = _execute_one(version, signed, block, None, _Faults([], core_declines=True))
     return receipt, rule
 
 
@@ -412,38 +412,38 @@ class _Faults:
     found: list[Fault]
     core_declines: bool
 
-    def contain(self, error: Exception, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
+    def contain(self, error: Exception, signed: SignedTransaction, block: BlockContext) -> tuple[Reason, int, str]:
         """Return the refusal for a fault, or raise the error if it has to stop the node."""
         is_bulk = all(type(operation) in BULK_OPERATIONS for operation in signed.transaction.operations)
-        self.found.append(contain(error, place, "transaction", signed.id, is_final=self.core_declines or not is_bulk))
+        self.found.append(contain(error, block, "transaction", signed.id, is_final=self.core_declines or not is_bulk))
         return Reason.INTERNAL_FAULT, WHOLE_TRANSACTION, ""
 
 
 def _execute_one(
-    state: Readable, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None, faults: _Faults
+    state: Readable, signed: SignedTransaction, block: BlockContext, budget: DueBudget | None, faults: _Faults
 ) -> tuple[Receipt, Books | None, int, str]:
     """Execute one transaction.
 
     Return its receipt, the books with its changes (None if it leaves no trace), its fee, and the name of the rule that
     refused it, if any.
     """
-    transaction, parameters = signed.transaction, place.spec.parameters
+    transaction, parameters = signed.transaction, block.spec.parameters
 
     def refused(reason: Reason, operation: int = WHOLE_TRANSACTION, rule: str = "") -> tuple[Receipt, None, int, str]:
         return Receipt(signed.id, int(reason), operation), None, 0, rule
 
     # No block includes an operation before its rules are in force, so only a simulation gets here.
-    if any(operation.min_rules_version() > place.rules_version for operation in transaction.operations):
+    if any(operation.min_rules_version() > block.rules_version for operation in transaction.operations):
         return refused(Reason.NOT_IN_FORCE)
-    if (once := transaction.once) and not place.has(Gate.KEYS_EXPIRE if once.latest_ms else Gate.IDEMPOTENCY_KEYS):
+    if (once := transaction.once) and not block.has(Gate.KEYS_EXPIRE if once.latest_ms else Gate.IDEMPOTENCY_KEYS):
         return refused(Reason.NOT_IN_FORCE)
-    if signed.path and not place.has(Gate.BUNDLES):
+    if signed.path and not block.has(Gate.BUNDLES):
         return refused(Reason.NOT_IN_FORCE)
 
     # Rule 1: validity.
-    if transaction.valid_until < place.height:
+    if transaction.valid_until < block.height:
         return refused(Reason.EXPIRED)
-    if transaction.valid_until > place.height + parameters.replay_window:
+    if transaction.valid_until > block.height + parameters.replay_window:
         return refused(Reason.TOO_FAR_AHEAD)
 
     # Rule 2: replay.
@@ -453,25 +453,25 @@ def _execute_one(
 
     # Rule 3: the fee that the payer allows.
     fee = parameters.least_fee * len(transaction.operations)
-    if fee and _is_free_vote(state, transaction, place, fee):
+    if fee and _is_free_vote(state, transaction, block, fee):
         fee = 0
     if fee > transaction.max_fee:
-        if not _is_duty(state, transaction, place):
+        if not _is_duty(state, transaction, block):
             return refused(Reason.FEE_TOO_LOW)
         fee = 0
 
     # Rule 4: authority, on the state before the transaction: these books have nothing yet but a new caller's account.
     books = Books(state)
     books.signed = signed
-    if place.spec.application and place.spec.application.is_open:
+    if block.spec.application and block.spec.application.is_open:
         open_caller_account(books, signed)
     try:
-        reason, at, rule = _judge_authority(books, signed, place)
+        reason, at, rule = _judge_authority(books, signed, block)
     except Exception as error:
-        reason, at, rule = faults.contain(error, signed, place)
+        reason, at, rule = faults.contain(error, signed, block)
     if reason in REPEAT_REFUSALS:
         code, books = int(reason), Books(state)
-        books.write(Table.REPLAY, remembered, ReplayRow(place.height, code, WHOLE_TRANSACTION, rule).encode())
+        books.write(Table.REPLAY, remembered, ReplayRow(block.height, code, WHOLE_TRANSACTION, rule).encode())
         return Receipt(signed.id, code, WHOLE_TRANSACTION), books, 0, rule
     if reason is not Reason.OK:
         return refused(reason, at, rule)
@@ -484,7 +484,7 @@ def _execute_one(
     if gas := gas_limit_of(transaction.operations):
         if gas > MAX_GAS:
             return refused(Reason.PROGRAM_LIMIT, rule=f"a transaction has at most {MAX_GAS} gas")
-        if not place.gas.admit(gas):
+        if not block.gas.admit(gas):
             return refused(Reason.BLOCK_FULL)
 
     # Rule 6: all or nothing, except the fee. Whatever the result, it is remembered until it expires.
@@ -492,13 +492,13 @@ def _execute_one(
         books.put_native_balance(payer, money - fee)
     budget_left = 0 if budget is None else budget.left
     try:
-        reason, at, rule = _execute_operations(books, signed, place, budget)
+        reason, at, rule = _execute_operations(books, signed, block, budget)
     except Exception as error:
-        if not place.has(Gate.FAULTS_ARE_CONTAINED) and not place.is_rerun and is_rule_fault(error):
+        if not block.has(Gate.FAULTS_ARE_CONTAINED) and not block.is_rerun and is_rule_fault(error):
             if budget is not None:
                 budget.left = budget_left
-            return _execute_one(state, signed, replace(place, is_rerun=True), budget, faults)
-        reason, at, rule = faults.contain(error, signed, place)
+            return _execute_one(state, signed, replace(block, is_rerun=True), budget, faults)
+        reason, at, rule = faults.contain(error, signed, block)
     if reason is Reason.BLOCK_FULL or books.is_deferred:
         return refused(Reason.BLOCK_FULL, at)
     runs = runs_in(books.report_entries, has_failed=reason is not Reason.OK) if gas else ()
@@ -508,47 +508,47 @@ def _execute_one(
         if fee:
             books.put_native_balance(payer, money - fee)
     elif once:
-        use_key(books, place, signed, once)
-    row = ReplayRow(place.height, int(reason), at, rule, tuple([stored(each, place) for each in runs]) if runs else ())
+        use_key(books, block, signed, once)
+    row = ReplayRow(block.height, int(reason), at, rule, tuple([stored(each, block) for each in runs]) if runs else ())
     books.write(Table.REPLAY, remembered, row.encode())
     return Receipt(signed.id, int(reason), at), books, fee, rule
 
 
-def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> bool:
+def _is_duty(state: Readable, transaction: Transaction, block: BlockContext) -> bool:
     """Return whether a transaction is a validator's attestation or report, which is accepted even without a fee."""
     first, *others = transaction.operations
-    if not place.has(Gate.FREE_VALIDATOR_REPORTS) or others or not isinstance(first, AttestLatency | Report):
+    if not block.has(Gate.FREE_VALIDATOR_REPORTS) or others or not isinstance(first, AttestLatency | Report):
         return False
-    seats = Books(state).validators_in_force(place.spec.epoch_of(place.height)).members
+    seats = Books(state).validators_in_force(block.spec.epoch_of(block.height)).members
     return any(account_of_key(seat.key) == transaction.fee_payer for seat in seats)
 
 
-def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext, fee: int) -> bool:
+def _is_free_vote(state: Readable, transaction: Transaction, block: BlockContext, fee: int) -> bool:
     """Return whether this is governance by a voter who cannot pay the fee. Fees must never prevent a vote."""
     first, *others = transaction.operations
-    if not place.has(Gate.FREE_VOTES) or others:
+    if not block.has(Gate.FREE_VOTES) or others:
         return False
     if not isinstance(first, Propose | CastVote | WithdrawProposal | ReplaceNodeKey):
         return False
     books = Books(state)
     is_poor = first.by == transaction.fee_payer and books.native_balance(first.by) < fee
-    return is_poor and any(voter.account == first.by for voter in voters_of(books, place))
+    return is_poor and any(voter.account == first.by for voter in voters_of(books, block))
 
 
-def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
+def _judge_authority(books: Books, signed: SignedTransaction, block: BlockContext) -> tuple[Reason, int, str]:
     """Check the signatures of the fee payer, its idempotency key, and the signatures that each operation requires.
 
     A repeat must not reach the operations: they can report an unusual case, and the core does not look at them.
     """
     try:
         payer, by_draft = signed.transaction.fee_payer, clerk_account(books, signed)
-        is_free = not (place.spec.parameters.least_fee or signed.transaction.once)
+        is_free = not (block.spec.parameters.least_fee or signed.transaction.once)
         has_payer_signed = _require_authority(books, payer, signed.signers, by_draft if is_free else ()) == payer
         if not has_payer_signed:
-            require_customer_business(books, place, payer, None, signed.transaction.operations)
+            require_customer_business(books, block, payer, None, signed.transaction.operations)
     except Refused as refusal:
-        return _refusal_at(WHOLE_TRANSACTION, refusal, place)
-    if (once := signed.transaction.once) and (repeat := check_key(books.state, place, payer, once)):
+        return _refusal_at(WHOLE_TRANSACTION, refusal, block)
+    if (once := signed.transaction.once) and (repeat := check_key(books.state, block, payer, once)):
         return repeat[0], WHOLE_TRANSACTION, repeat[1]
     for index, operation in enumerate(signed.transaction.operations):
         try:
@@ -557,13 +557,13 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
                 if account == payer and has_payer_signed:
                     continue
                 if _require_authority(books, account, signed.signers, by_draft) != account:
-                    require_customer_business(books, place, account, operation, signed.transaction.operations)
+                    require_customer_business(books, block, account, operation, signed.transaction.operations)
             if type(operation) is ExecuteDraft:
-                if place.has(Gate.PRIVATE_OPENING_HOLDINGS):
+                if block.has(Gate.PRIVATE_OPENING_HOLDINGS):
                     require_concerned(books, operation.draft, operation.by)
                 by_draft += signed_before(books, signed.transaction.operations, index, operation.draft)
         except Refused as refusal:
-            return _refusal_at(index, refusal, place)
+            return _refusal_at(index, refusal, block)
     return Reason.OK, 0, ""
 
 
@@ -577,42 +577,42 @@ def _require_authority(books: Books, account: bytes, signers: Sequence[bytes], b
 
 
 def _execute_operations(
-    books: Books, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None
+    books: Books, signed: SignedTransaction, block: BlockContext, budget: DueBudget | None
 ) -> tuple[Reason, int, str]:
     """Execute the operations in order into the books, and stop at the first refusal."""
     taken = 0
     for index, operation in enumerate(signed.transaction.operations):
         try:
-            if not (protects := is_protective(books, place, operation)):
-                require_open(books, place, operation)
+            if not (protects := is_protective(books, block, operation)):
+                require_open(books, block, operation)
             if budget is not None:
-                taken = budget.take(books, operation, taken, place.rules_version)
+                taken = budget.take(books, operation, taken, block.rules_version)
             try:
                 told_before = len(books.report_entries)
-                RULES[type(operation)].execute(books, operation, place)
-                reserve_returned(books, place, books.report_entries[told_before:])
+                RULES[type(operation)].execute(books, operation, block)
+                reserve_returned(books, block, books.report_entries[told_before:])
             except Exception as error:
                 if isinstance(error, Refused) or is_rule_fault(error):
                     # A mix of old and new units may be the cause.
-                    require_registers_open(books, place, operation, is_protective=protects)
+                    require_registers_open(books, block, operation, is_protective=protects)
                 raise
-            require_registers_open(books, place, operation, is_protective=protects)
+            require_registers_open(books, block, operation, is_protective=protects)
         except Refused as refusal:
-            return _refusal_at(index, refusal, place)
+            return _refusal_at(index, refusal, block)
     try:
-        conclude_plain_trade(books, place, signed.transaction.operations)
+        conclude_plain_trade(books, block, signed.transaction.operations)
     except Refused as refusal:
-        return _refusal_at(len(signed.transaction.operations) - 1, refusal, place)
+        return _refusal_at(len(signed.transaction.operations) - 1, refusal, block)
     books.encode_rows()
     return Reason.OK, 0, ""
 
 
-def _refusal_at(index: int, refusal: Refused, place: BlockContext) -> tuple[Reason, int, str]:
+def _refusal_at(index: int, refusal: Refused, block: BlockContext) -> tuple[Reason, int, str]:
     """Return a refusal's reason, operation index and rule.
 
     Re-raise the refusal if it was caused by an error specific to this machine, because other nodes may execute the
     transaction.
     """
-    if (refusal.__context__ or refusal.__cause__) and place.has(Gate.FAULTS_ARE_CONTAINED) and has_local_cause(refusal):
+    if (refusal.__context__ or refusal.__cause__) and block.has(Gate.FAULTS_ARE_CONTAINED) and has_local_cause(refusal):
         raise refusal
     return refusal.reason, index, refusal.rule

@@ -32,7 +32,7 @@ def try_calls(
     """Return the refusals of verified transactions, given as (id, bytes), if each were alone in the next block."""
     if (due_ms := next_due_ms(state)) is not None and due_ms <= time_ms:
         return {}  # A wake-up or an upgrade runs first, and may change the result.
-    place = BlockContext(height, time_ms, spec_in_force(spec, state, rules_version), rules_version)
+    block = BlockContext(height, time_ms, spec_in_force(spec, state, rules_version), rules_version)
     refusals = {}
     for identifier, data in transactions:
         signed = decode_scanned(data, identifier)
@@ -40,7 +40,7 @@ def try_calls(
         if len(operations) > 1 or type(operations[0]) is not CallApplication:
             continue
         try:
-            receipt, rule = try_transaction(state, signed, place)
+            receipt, rule = try_transaction(state, signed, block)
         except MemoryError as error:  # In a block, it would stop the node.
             name = type(error).__name__
             refusals[data] = TrialRefusal(Reason.APPLICATION_FAILED, name, f"a call has raised {name}")
@@ -50,7 +50,7 @@ def try_calls(
         if signed.transaction.once:  # It may repeat a call that has succeeded in a block which this node lacks.
             continue
         if receipt.code == Reason.APPLICATION_FAILED:
-            fault = place.application_faults.pop()
+            fault = block.application_faults.pop()
             summary = truncate_rule_name(fault.summary)
             refusals[data] = TrialRefusal(receipt.code, summary, fault.traceback, operations[0].by)
         elif receipt.code in TRIAL_REASONS:

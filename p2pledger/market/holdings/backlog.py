@@ -57,44 +57,44 @@ def backlog_of(books: Books) -> Backlog | None:
     return books.row(Backlog, _KEY)
 
 
-def start_backlog(books: Books, place: BlockContext) -> None:
+def start_backlog(books: Books, block: BlockContext) -> None:
     """Record that a backlog begins at this block, unless one exists: tasks are late although blocks are being made."""
     if backlog_of(books) is None:
-        books.put(Backlog, _KEY, Backlog(place.time_ms, place.time_ms))
+        books.put(Backlog, _KEY, Backlog(block.time_ms, block.time_ms))
 
 
-def note_backdated(books: Books, place: BlockContext, next_due_ms: int | None) -> None:
+def note_backdated(books: Books, block: BlockContext, next_due_ms: int | None) -> None:
     """Start a backlog if the block's transactions have scheduled a task more than a minute in the past.
 
     Without this record, the task's lateness would look like an outage. Call this after the transactions.
     """
-    if place.has(Gate.NO_FAULT_NO_PENALTY) and next_due_ms is not None and next_due_ms < place.time_ms - MIN_PAUSE_MS:
-        start_backlog(books, place)
+    if block.has(Gate.NO_FAULT_NO_PENALTY) and next_due_ms is not None and next_due_ms < block.time_ms - MIN_PAUSE_MS:
+        start_backlog(books, block)
 
 
-def note_block(books: Books, place: BlockContext, first_due_ms: int | None, next_due_ms: int | None) -> None:
+def note_block(books: Books, block: BlockContext, first_due_ms: int | None, next_due_ms: int | None) -> None:
     """Update or delete the backlog record after a block's tasks have run.
 
     ``first_due_ms`` and ``next_due_ms`` are the due times of the first queued task before and after they ran.
     """
     row = backlog_of(books)
-    if next_due_ms is None or next_due_ms > place.time_ms:
+    if next_due_ms is None or next_due_ms > block.time_ms:
         if row is not None:
             books.put(Backlog, _KEY, None)
         return
-    row = row or Backlog(place.time_ms, place.time_ms if first_due_ms is None else min(first_due_ms, place.time_ms))
+    row = row or Backlog(block.time_ms, block.time_ms if first_due_ms is None else min(first_due_ms, block.time_ms))
     pauses = [
         each
-        for each in (*row.pauses, Pause(row.last_ms, place.time_ms))
+        for each in (*row.pauses, Pause(row.last_ms, block.time_ms))
         if each.end_ms - max(each.start_ms, next_due_ms) > MIN_PAUSE_MS
     ]
     pauses.sort(key=lambda each: each.start_ms - each.end_ms)
-    books.put(Backlog, _KEY, replace(row, last_ms=place.time_ms, pauses=tuple(pauses[:_MAX_PAUSES])))
+    books.put(Backlog, _KEY, replace(row, last_ms=block.time_ms, pauses=tuple(pauses[:_MAX_PAUSES])))
 
 
-def pauses_since(books: Books, place: BlockContext, due_ms: int, limit_ms: int) -> list[Pause]:
+def pauses_since(books: Books, block: BlockContext, due_ms: int, limit_ms: int) -> list[Pause]:
     """Return the periods without blocks since ``due_ms`` that exceed ``limit_ms`` (a minute or more), oldest first."""
     row = backlog_of(books)
-    pauses = (Pause(due_ms, place.time_ms),) if row is None else (*row.pauses, Pause(row.last_ms, place.time_ms))
+    pauses = (Pause(due_ms, block.time_ms),) if row is None else (*row.pauses, Pause(row.last_ms, block.time_ms))
     periods = sorted((max(each.start_ms, due_ms), each.end_ms) for each in pauses)
     return [Pause(start_ms, end_ms) for start_ms, end_ms in periods if end_ms - start_ms > limit_ms]

@@ -71,24 +71,24 @@ def pass_of(books: Books, kind: DueKind) -> Pass | None:
     return books.row(Pass, Pass.key(bytes((kind,))))
 
 
-def request_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
+def request_pass(books: Books, block: BlockContext, kind: DueKind) -> None:
     """Have a task of this kind visit every row of its list after now."""
     row = pass_of(books, kind)
     if row is None or not is_scheduled(books, row.due_ms, kind, bytes(32)):
-        _schedule_page(books, place, kind, Pass(requested_ms=place.time_ms))
+        _schedule_page(books, block, kind, Pass(requested_ms=block.time_ms))
     else:
-        books.put(Pass, Pass.key(bytes((kind,))), replace(row, repeats=bool(row.after), requested_ms=place.time_ms))
+        books.put(Pass, Pass.key(bytes((kind,))), replace(row, repeats=bool(row.after), requested_ms=block.time_ms))
 
 
-def request_urgent_pass(books: Books, place: BlockContext, kind: DueKind, cut_off_ms: int = 0) -> None:
+def request_urgent_pass(books: Books, block: BlockContext, kind: DueKind, cut_off_ms: int = 0) -> None:
     """Restart a pass, with its pages ahead of all due tasks."""
     if (row := pass_of(books, kind)) is not None:
         unschedule(books, row.due_ms, kind, bytes(32))
-    _schedule_page(books, place, kind, Pass(is_urgent=True, cut_off_ms=cut_off_ms))
+    _schedule_page(books, block, kind, Pass(is_urgent=True, cut_off_ms=cut_off_ms))
 
 
 def advance_pass(
-    books: Books, place: BlockContext, kind: DueKind, listed: type[RowT], visit: Callable[[bytes, RowT], int]
+    books: Books, block: BlockContext, kind: DueKind, listed: type[RowT], visit: Callable[[bytes, RowT], int]
 ) -> int:
     """Visit the next page of a pass, and return the sum of the visits' costs."""
     row = pass_of(books, kind) or Pass()
@@ -96,19 +96,19 @@ def advance_pass(
     for key, found in list(islice(books.rows(listed, after=row.after or None), PAGE_ROWS)):
         cost += max(2, visit(key, found))
         if cost >= 2 * PAGE_ROWS:
-            _schedule_page(books, place, kind, replace(row, after=key))
+            _schedule_page(books, block, kind, replace(row, after=key))
             return cost
     if row.repeats:
-        _schedule_page(books, place, kind, Pass(requested_ms=row.requested_ms))
+        _schedule_page(books, block, kind, Pass(requested_ms=row.requested_ms))
     else:
         books.put(Pass, Pass.key(bytes((kind,))), None)
     return cost
 
 
-def _schedule_page(books: Books, place: BlockContext, kind: DueKind, row: Pass) -> None:
-    due_ms = place.time_ms + SLOT_MS
+def _schedule_page(books: Books, block: BlockContext, kind: DueKind, row: Pass) -> None:
+    due_ms = block.time_ms + SLOT_MS
     if row.is_urgent:
         first_ms = next_due_ms(books.state)
-        due_ms = max(0, min(place.time_ms, U64_MAX if first_ms is None else first_ms) - 1)
+        due_ms = max(0, min(block.time_ms, U64_MAX if first_ms is None else first_ms) - 1)
     books.put(Pass, Pass.key(bytes((kind,))), replace(row, due_ms=due_ms))
     schedule(books, due_ms, kind, bytes(32))

@@ -61,7 +61,7 @@ def is_stopped(state: Readable) -> bool:
     return state.get(MarketStop.table, STOP_KEY) is not None and current_stop(Books(state)) is not None
 
 
-def stopped_ms(books: Books, place: BlockContext, due_ms: int) -> int:
+def stopped_ms(books: Books, block: BlockContext, due_ms: int) -> int:
     """Return the milliseconds since the latest market-wide stop began, if it delayed a task due at ``due_ms``.
 
     Return 0 if the stop did not delay the task, or has not ended.
@@ -69,7 +69,7 @@ def stopped_ms(books: Books, place: BlockContext, due_ms: int) -> int:
     row = books.row(MarketStop, STOP_KEY)
     if row is None or not row.resumed_ms:
         return 0
-    return place.time_ms - row.began_ms if row.hits(due_ms) or (row.is_long and due_ms <= row.began_ms) else 0
+    return block.time_ms - row.began_ms if row.hits(due_ms) or (row.is_long and due_ms <= row.began_ms) else 0
 
 
 def resumed_ms(books: Books) -> int:

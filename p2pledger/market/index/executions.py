@@ -69,7 +69,7 @@ def settled_fills(index: IndexReader, read: Reading, height: int, skip: int) -> 
     """Return a page of the settled legs of a block's order-book trades, in the format of the view ``settled``."""
     legs = [
         (trade_id(height, fill.trade), fill.book, fill.account, fill.counterparty, asset, amount)
-        for sale, purchase, book in (trades_at(index, height) if height <= read.place.height else ())
+        for sale, purchase, book in (trades_at(index, height) if height <= read.block.height else ())
         for fill, asset, amount in ((sale, book.security, sale.fill_quantity), (purchase, book.money, sale.fill_value))
         if may_read_execution(read.scope, fill, book)
         or read.scope.may_read_any((sale.account, purchase.account), asset)

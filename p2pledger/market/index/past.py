@@ -207,7 +207,7 @@ class Past:
         is_outdated = self.needed_height > 0 and self.index.height < self.needed_height
         return Reader(self._newest(), key, session, self.node_key, is_outdated=is_outdated, genesis=self.genesis)
 
-    def place(self, height: int) -> BlockContext:
+    def block_context(self, height: int) -> BlockContext:
         """Return the context of a view at a height. Raises NotKept if the index has not reached that height."""
         newest = self.index.height
         if not 0 <= height <= newest:
@@ -244,32 +244,34 @@ class Past:
             kind, digits = arguments_of(Fields(arguments, what=f"view {name}", count=2))
 
             def read_at(at: int) -> Reading:
-                return Reading(self.index.at(at), self.place(at), scope.key, scope)
+                return Reading(self.index.at(at), self.block_context(at), scope.key, scope)
 
-            matches = past_identifiers(self.index, self.finals, read_at, kind, digits, self.place(height).height)
+            matches = past_identifiers(
+                self.index, self.finals, read_at, kind, digits, self.block_context(height).height
+            )
             return height, pack(Identifiers(tuple(islice(matches, MAX_MATCHES))))
 
         if name in ("book_trades", "book_bars", "settled_fills"):
             return height, pack(self._of_executions(name, arguments, height, scope))
 
         if name == "share_history":
-            read = Reading(self.index.at(newest := self.index.height), self.place(newest), scope.key, scope)
+            read = Reading(self.index.at(newest := self.index.height), self.block_context(newest), scope.key, scope)
             return height, pack(share_history(self.index, read, Fields(arguments, what=f"view {name}", count=4)))
 
         if name == "frozen_shares":
-            read = Reading(self.index.at(height), self.place(height), scope.key, scope)
+            read = Reading(self.index.at(height), self.block_context(height), scope.key, scope)
             return height, pack(frozen_shares(read, Fields(arguments, what=f"view {name}", count=2)))
 
         if name in programs.VIEWS:
             count, of_runs = programs.VIEWS[name]
-            read = Reading(self.index.at(height), self.place(height), scope.key, scope)
+            read = Reading(self.index.at(height), self.block_context(height), scope.key, scope)
             try:
                 return height, pack(of_runs(self.index, read, Fields(arguments, what=f"view {name}", count=count)))
             except NotEntitled as refusal:
                 raise NoView("not_entitled", str(refusal)) from None
 
         def respond(state: Readable, at: int = height) -> bytes:
-            return views.view(state, self.place(at), scope.key, name, arguments, scope)
+            return views.view(state, self.block_context(at), scope.key, name, arguments, scope)
 
         try:
             return height, respond(self.index.at(height))
@@ -283,7 +285,7 @@ class Past:
     def _of_executions(
         self, name: str, arguments: tuple[Value, ...], height: int, scope: Reader
     ) -> BookTrades | BookBars | Settled:
-        read, what = Reading(self.index.at(height), self.place(height), scope.key, scope), f"view {name}"
+        read, what = Reading(self.index.at(height), self.block_context(height), scope.key, scope), f"view {name}"
         if name == "book_trades":
             return book_trades(self.index, read, Fields(arguments, what=what, count=3))
         if name == "book_bars":
@@ -334,10 +336,10 @@ class Past:
 
         The height is the instruction's last one if a later instruction reuses its identifier, and otherwise 0.
         """
-        self.place(height)
+        self.block_context(height)
         lines: list[tuple[InstructionLine, int]] = []
         for key, last in islice(instructions_named(self.index, text, height), _MAX_CANDIDATES):
-            read = Reading(self.index.at(last), self.place(last), scope.key, scope)
+            read = Reading(self.index.at(last), self.block_context(last), scope.key, scope)
             row = require_instruction(read.books, key)
             if last == height or not concerns(read, key, row):
                 continue

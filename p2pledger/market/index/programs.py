@@ -41,7 +41,7 @@ def program_runs(index: IndexReader, read: Reading, fields: Fields) -> ProgramRu
     )
     limit, after = fields.integer("limit", least=1, most=PAGE), optional(fields, "after", _CURSOR.size)
     read.scope.require("the calls of", [program, caller] if caller else [program])
-    stream, newest = program_stream(program, caller), read.place.height
+    stream, newest = program_stream(program, caller), read.block.height
     height, place = _CURSOR.unpack(after) if after else (newest + 1, 0) if is_newest_first else (index.base + 1, 0)
     if height > _MAX_HEIGHT:
         raise PeerFault("the cursor does not belong to this view", code="malformed")
@@ -64,7 +64,7 @@ def transaction_runs(index: IndexReader, read: Reading, fields: Fields) -> Progr
     """Return a transaction's program runs, limited to those whose program or caller the reader may read."""
     transaction = fields.binary("transaction", 32)
     [outcome] = index.outcomes([transaction])
-    if outcome is None or outcome.height > read.place.height:
+    if outcome is None or outcome.height > read.block.height:
         raise NoView("unknown_transaction", "no block up to this height contains the transaction")
     time_ms, stored = index.time_at(outcome.height) or 0, index.streamed_at(PROGRAM_STREAMS, outcome.height)
     lines = [_line(outcome.height, time_ms, each) for each in stored if each[1] == transaction and each[4]]
@@ -77,7 +77,7 @@ def past_trace(index: IndexReader, read: Reading, fields: Fields) -> ProgramTrac
     program, height = fields.binary("program", 32), fields.integer("height", least=1, most=_MAX_HEIGHT)
     number, tracer = fields.integer("number"), Tracer(fields.integer("first", most=MAX_FIRST_STEP))
     blocks = takewhile(
-        lambda each: each[0] == height <= read.place.height, _from(index, program_stream(program), height, 0)
+        lambda each: each[0] == height <= read.block.height, _from(index, program_stream(program), height, 0)
     )
     found = next(((time_ms, entry) for _, time_ms, entry in blocks if entry[3] == number and entry[5]), None)
     if found is None:
@@ -92,7 +92,7 @@ def past_trace(index: IndexReader, read: Reading, fields: Fields) -> ProgramTrac
         message = core.evm.Message(
             inputs.sender, address_of(program), report.data, inputs.gas - 1, code=inputs.code or None
         )
-        environment = environment_of(BlockContext(height, time_ms, read.place.spec))
+        environment = environment_of(BlockContext(height, time_ms, read.block.spec))
         with suppress(PageFull):
             core.trace_program(_Replay(index, height, inputs), environment, message, tracer.step, core.keccak256)
     return tracer.page()

@@ -78,7 +78,7 @@ def may_read_record(past: Past, scope: Reader, identifier: bytes, height: int) -
 
 
 def _reading(past: Past, scope: Reader, height: int) -> Reading:
-    return Reading(past.index.at(height), past.place(height), scope.key, scope)
+    return Reading(past.index.at(height), past.block_context(height), scope.key, scope)
 
 
 def _parts(past: Past, scope: Reader, place: marks.Place, heights: range) -> Iterator[tuple[int, list[int]]]:

@@ -350,7 +350,7 @@ class Service:
         """Answer a query about a past state. It runs in a thread, since it may read the whole state."""
         past, key, session = self._past, reader.node_key, reader.name
         try:
-            past.place(height)
+            past.block_context(height)
             if query.kind != "view":
                 state = _State(height, self._index.at(height))
                 return answer_about(state, self._root_after(height), query, past.reader(key, session))

@@ -20,7 +20,7 @@ from p2pledger.primitives.responses.shares import ShareHistory, ShareVersion
 def share_history(index: IndexReader, newest: Reading, fields: Fields) -> ShareHistory:
     """Return a page of a customer's shares between two heights, in the accounts that the reader may look through."""
     customer, first, last = fields.binary("customer", 32), fields.integer("first"), fields.integer("last")
-    after, last = optional(fields, "after", 56), min(last, newest.place.height)
+    after, last = optional(fields, "after", 56), min(last, newest.block.height)
     keys = {key for key, _ in newest.indexed(SHARES, {customer})}
     if first < (unmarked := index.last_without_share_marks):
         ended = index.deletions(Table.BENEFICIARIES, first + 1, unmarked)

@@ -91,7 +91,7 @@ class _Tape:
 
     def chunks(self, fields: Fields) -> Iterator[tuple[int, int, Sequence[Any]]]:
         """Return the book's trades before the cursor that is read from ``fields``, in chunks, the newest first."""
-        cursor, end = fields.binary("after", most=_CURSOR.size), (self._read.place.height + 1, 0)
+        cursor, end = fields.binary("after", most=_CURSOR.size), (self._read.block.height + 1, 0)
         if len(cursor) not in (0, _CURSOR.size):
             raise NoView("bad_arguments", "'after' must be the value of 'next' from an earlier page")
         height, place = min(_CURSOR.unpack(cursor), end) if cursor else end

@@ -21,7 +21,7 @@ from p2pledger.primitives.schema.forms import Operation
 
 def present_terms(read: Reading, fields: Fields) -> PresentTerms:
     """Return the current terms that an amending operation would replace; empty if there are none."""
-    books, scope, now_ms = read.books, read.scope, read.place.time_ms
+    books, scope, now_ms = read.books, read.scope, read.block.time_ms
     match asked := decode_operation(fields.binary("amendment", most=MAX_OPERATION_BYTES)):
         case SetShareClass() if share_class := class_of(books, asked.asset):
             if not scope.may_read(share_class.company, asked.asset):

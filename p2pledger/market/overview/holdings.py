@@ -85,7 +85,7 @@ def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[Pos
         free = [] if not line.holding.free else [BucketLine("free", b"", "", line.holding.free)]
         encumbered, summed = _encumbered(read, line.asset, account)
         is_hidden = read.scope.hides_customer(account, line.asset)  # Regulatory orders name the customer.
-        held = [] if is_hidden else holds_on(read.books, read.place, line.asset, account)
+        held = [] if is_hidden else holds_on(read.books, read.block, line.asset, account)
         has_lines = True
         yield PositionLine(
             account,

@@ -96,7 +96,7 @@ def line_of(read: Reading, name: str, identifier: bytes, row: Any, digits: str) 
 def _records(read: Reading, name: str, digits: str) -> Iterator[IdentifierLine]:
     ranges = {KINDS[name].prefix: KINDS[name].row}
     if name == "trading_order":
-        ranges |= {FinishedOrder.prefix(day_key(read.place.time_ms, days)): FinishedOrder for days in (0, 1)}
+        ranges |= {FinishedOrder.prefix(day_key(read.block.time_ms, days)): FinishedOrder for days in (0, 1)}
     for prefix, row in ranges.items():
         for key, data in queries.rows(read.version, row.table, prefix + whole_bytes(digits)):
             identifier = key[len(prefix) :][:32]

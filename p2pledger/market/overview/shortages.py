@@ -27,20 +27,20 @@ def shortages(read: Reading, fields: Fields) -> Shortages:
     The reader must have access to all accounts that send the operations, since the result would reveal their holdings.
     """
     operations = list(operations_of(fields))
-    books, now = Books(read.version), read.place
+    books, now = Books(read.version), read.block
     most = now.spec.parameters.max_operations
     if len(operations) > most:
         raise NoView("bad_arguments", f"a transaction may have at most {most} operations")
     if gas_limit_of(operations) > MAX_GAS:
         raise NoView("bad_arguments", f"the gas limits of a transaction may total at most {MAX_GAS} gas")
-    place = BlockContext(now.height + 1, now.time_ms + 1, now.spec, now.rules_version)
+    block = BlockContext(now.height + 1, now.time_ms + 1, now.spec, now.rules_version)
     try:
         # As in a block, the signers of all operations are determined before any is executed.
         signers = [account for each in operations for account in RULES[type(each)].must_sign(books, each)]
         if not all(map(read.scope.may_read, signers)):
             return Shortages(())
         for operation in operations:
-            RULES[type(operation)].execute(books, operation, place)
+            RULES[type(operation)].execute(books, operation, block)
     except Refused as refusal:
         if refusal.missing is not None and read.scope.may_read(*refusal.missing[:2]):
             return Shortages((short_line(read, *refusal.missing),))

@@ -44,7 +44,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
     if any(sub_accounts_of(read.books, party)):
         lines = [task_for_customer(read, party, line) for line in lines]
     lines.sort(key=_position)
-    return Tasks(party, read.name(party), read.place.time_ms, tuple(lines))
+    return Tasks(party, read.name(party), read.block.time_ms, tuple(lines))
 
 
 def tasks_page(read: Reading, fields: Fields) -> TasksPage:

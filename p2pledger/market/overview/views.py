@@ -105,7 +105,7 @@ AUDIENCES: Final = MappingProxyType({each.name: each.audience for each in _ALL})
 
 def view(
     version: Readable,
-    place: BlockContext,
+    block: BlockContext,
     reader: bytes,
     name: str,
     arguments: tuple[Value, ...],
@@ -113,14 +113,14 @@ def view(
 ) -> bytes:
     """Return the encoded response of a view. NoView if there is none; PeerFault for malformed arguments.
 
-    ``place`` has the height and block time of the version, and ``reader`` is the public key of the client. ``scope``
+    ``block`` has the height and block time of the version, and ``reader`` is the public key of the client. ``scope``
     gives the client's entitlements where more than its key is known.
     """
     if name not in VIEWS:
         raise NoView("unknown_view", f"there is no view {name!r}; the views are: {', '.join(VIEWS)}")
-    place = replace(place, spec=spec_in_force(place.spec, version, place.rules_version))
+    block = replace(block, spec=spec_in_force(block.spec, version, block.rules_version))
     try:
-        data = pack(response_of(Reading(version, place, reader, scope), name, arguments))
+        data = pack(response_of(Reading(version, block, reader, scope), name, arguments))
     except NotEntitled as refusal:
         raise NoView("not_entitled", str(refusal)) from None
     except NoView as refusal:
@@ -143,4 +143,4 @@ def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
     count, respond = VIEWS[name]
     fields = Fields(arguments, what=f"view {name}", count=count)
     state = budget.Budgeted(read.version, name, budget.MAX_ROWS)
-    return respond(Reading(state, read.place, read.reader, read.scope), fields)
+    return respond(Reading(state, read.block, read.reader, read.scope), fields)

@@ -51,8 +51,8 @@ class NoView(NoAnswer):
 class Reading:
     """The context of a view: the state that it reads, the reader's session key, and the reader's entitlements."""
 
-    def __init__(self, version: Readable, place: BlockContext, reader: bytes, scope: Reader | None = None) -> None:
-        self.version, self.place, self.reader = version, place, reader
+    def __init__(self, version: Readable, block: BlockContext, reader: bytes, scope: Reader | None = None) -> None:
+        self.version, self.block, self.reader = version, block, reader
         self.scope = scope or Reader(version, reader)
         self.books = Books(self.scope.listed(version))
         self.subjects: frozenset[bytes] = frozenset()

@@ -18,7 +18,7 @@ def frozen_amount(read: Reading, asset: bytes, account: bytes) -> int:
         return 0
     if read.scope.hides_customer(account, asset):
         return 0
-    return sum(held.amount for held in holds_on(books, read.place, asset, account, FREE_SPOT) if held.stay)
+    return sum(held.amount for held in holds_on(books, read.block, asset, account, FREE_SPOT) if held.stay)
 
 
 def is_wholly_frozen(read: Reading, asset: bytes, account: bytes) -> bool:
@@ -30,7 +30,7 @@ def frozen_share(read: Reading, omnibus: bytes, asset: bytes, customer: bytes, s
     """Return the part of a customer's share that orders over the customer or the omnibus account keep in place."""
     for identifier, _, _, over in rows_over(read.books, asset, customer):
         order = read.books.row(OrderRow, identifier)
-        if over.all_hold == EVERYTHING and order and order.stands_at(read.place.time_ms):
+        if over.all_hold == EVERYTHING and order and order.stands_at(read.block.time_ms):
             return share
     # A partial hold on the omnibus account is not assigned to customers, and would reveal the others' total.
     return share if is_wholly_frozen(read, asset, omnibus) else 0

@@ -190,10 +190,10 @@ def is_complete(books: Books, gate: Gate) -> bool:
     return progress is not None and progress.cursor == COMPLETE
 
 
-def request_indexing(books: Books, place: BlockContext, table: Table) -> None:
+def request_indexing(books: Books, block: BlockContext, table: Table) -> None:
     """Request that a table's changes be indexed at the end of this block. The table must be in ``ON_REQUEST``."""
-    if place.has(ON_REQUEST[table]):
-        books.put(IndexRequest, IndexRequest.key(bytes((table,))), IndexRequest(place.height))
+    if block.has(ON_REQUEST[table]):
+        books.put(IndexRequest, IndexRequest.key(bytes((table,))), IndexRequest(block.height))
 
 
 def count_of(books: Books, index: Index[Any], subject: bytes) -> int:

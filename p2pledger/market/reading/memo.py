@@ -82,7 +82,7 @@ class Memo(Generic[_T]):
         entry = self._entries.get(key)
         if entry is None or not entry.holds_in(read.version):
             recorder = _Recorder(read.version)
-            result = step(Reading(recorder, read.place, read.reader, read.scope))
+            result = step(Reading(recorder, read.block, read.reader, read.scope))
             entry = _Entry(result, recorder.reads, recorder.hash.digest(), recorder.rows)
         self._entries.pop(key, None)
         if _MIN_ROWS <= entry.rows <= _MAX_ROWS:

@@ -322,10 +322,10 @@ def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], ans
     name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MAX_VIEW_ARGUMENTS)
     height, version, root = state.final_height, _GivingWay(state), state.final_outcome.state_root
     # Views predict what happens next, so they use the rules of the next block.
-    place = BlockContext(
+    block = BlockContext(
         height, state.final_block.header.time_ms, Chainspec.of(state.genesis), state.next_rules_version
     )
-    return lambda: answers.ViewAnswer(height, root, views.view(version, place, reader.key, name, arguments, reader))
+    return lambda: answers.ViewAnswer(height, root, views.view(version, block, reader.key, name, arguments, reader))
 
 
 def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[[], answers.SeveralAnswer], int]:

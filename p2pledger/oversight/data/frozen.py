@@ -18,7 +18,7 @@ def frozen_units(source: Source) -> Iterator[Row]:
     selection, height = source.selection, source.selection.last
     reader = source.past.reader(selection.key, selection.reader) if selection.key else None
     for page in pages(_holdings_under_orders(source)):
-        owners, place = Owners(source, (account for _, account, _ in page)), source.past.place(height)
+        owners, place = Owners(source, (account for _, account, _ in page)), source.past.block_context(height)
         for asset, account, free in page:
             if not source.shows(height, asset, account) or (reader and reader.hides_customer(account, asset)):
                 continue

@@ -118,7 +118,7 @@ def disclosure_of(past: Past, height: int, since: str, answers: Mapping[str, str
         past.genesis.name,
         past.genesis.network_id.hex(),
         height,
-        time_text(facts.read.place.time_ms),
+        time_text(facts.read.block.time_ms),
         _roles(facts),
         since_height,
         () if since_height is None else tuple(_changes(Facts(past, since_height), facts, principles)),
@@ -200,7 +200,7 @@ def _answers(facts: Facts, operator: Mapping[str, str]) -> tuple[Answer, ...]:
 def _background(facts: Facts) -> Iterator[Statement]:
     yield fact(
         f"The network runs p2pledger with the consensus engine {facts.engine}, under rules version "
-        f"{facts.read.place.rules_version}. Each node executes every transaction, and keeps the same books.",
+        f"{facts.read.block.rules_version}. Each node executes every transaction, and keeps the same books.",
         facts.cite_section("network"),
     )
     if coming := facts.section("network").get("next_rules_version"):

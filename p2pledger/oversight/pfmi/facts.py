@@ -90,8 +90,8 @@ class Facts:
 
     def __init__(self, past: Past, height: int) -> None:
         self.height, self.read = height, reading_at(past, height, past.reader())
-        place = self.read.place
-        self.read.place = replace(place, spec=spec_in_force(place.spec, self.read.version, place.rules_version))
+        block = self.read.block
+        self.read.block = replace(block, spec=spec_in_force(block.spec, self.read.version, block.rules_version))
         self.rules: dict[str, dict[str, dict[str, Any]]] = {}
         """The rulebook's values, by section and then by entry name."""
         for line in self.view(Rulebook, "rulebook").lines:
@@ -186,7 +186,7 @@ class Facts:
         """Return evidence for an operation's built-in behaviour: the rules version, and the article that permits it."""
         name, article = next(each for each in self.section("articles").items() if operation in each[1]["operations"])
         roles = f", for the roles {listed(article['roles'])}" if article["roles"] else ""
-        value = f'rules version {self.read.place.rules_version}, article "{name}"{roles}'
+        value = f'rules version {self.read.block.rules_version}, article "{name}"{roles}'
         return self.cite_rulebook(f"operation {operation}", value)
 
     def cite_market(self, market: NettingMarket, value: str) -> Evidence:

@@ -40,7 +40,7 @@ def governance(facts: Facts) -> Iterator[Statement]:
             facts.cite_entry("network", "rules_version"),
         )
         return
-    voters = voters_of(facts.read.books, facts.read.place)  # An expelled member can still be listed as a validator.
+    voters = voters_of(facts.read.books, facts.read.block)  # An expelled member can still be listed as a validator.
     names, seats = listed(each.name for each in voters), facts.cite_section("validators")
     if len(voters) == 1:
         yield risk(f"{names} is the only voter, and changes the rules alone.", seats)
@@ -127,7 +127,7 @@ def risk_management(facts: Facts) -> Iterator[Statement]:
 def _stop_in_force(facts: Facts) -> Iterator[Statement]:
     stop = current_stop(facts.read.books)
     order = facts.read.books.row(OrderRow, stop.order) if stop else None
-    if stop and order and order.stands_at(facts.read.place.time_ms):
+    if stop and order and order.stands_at(facts.read.block.time_ms):
         value = f"{name_of(stop.order)}, {counted(len(order.appeals), 'appeal')}"
         yield risk(
             f"The market is stopped by order of {facts.read.called(order.authority)} and "

@@ -62,7 +62,7 @@ def credit_risk(facts: Facts) -> Iterator[Statement]:
                 evidence,
             )
         elif market in facts.cleared_markets:
-            is_capped = facts.read.place.has(Gate.GUARANTEE_WITHIN_CAP)
+            is_capped = facts.read.block.has(Gate.GUARANTEE_WITHIN_CAP)
             yield risk(
                 f"{counterparty_of(facts, market)} guarantees members' trades in {market.market} from its own holdings"
                 f"{', up to the cap of each member' if is_capped else ''}. The ledger has no default fund, and does "
@@ -298,7 +298,7 @@ def segregation(facts: Facts) -> Iterator[Statement]:
 
 
 def links(facts: Facts) -> Iterator[Statement]:
-    now_ms = facts.read.place.time_ms
+    now_ms = facts.read.block.time_ms
     rows = [(key, row) for key, row in facts.read.books.rows(Link) if row.is_open and not 0 < row.until_ms < now_ms]
     value = listed(
         f"{asset_text(key[8:] + key[:4])} to {asset_text(key[8:] + key[4:8])}, up to "

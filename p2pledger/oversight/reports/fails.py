@@ -91,7 +91,7 @@ def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ..
         if require_instruction(then.books, key).reason in _NO_CAUSES:
             then = reading_at(past, timeline.first_failing(), read.scope)
         status = "failing" if row.is_open else "settled" if row.final.height else "cancelled"
-        found += _lines(then, key, status, past.index.time_at(timeline.ended or read.place.height) or 0)
+        found += _lines(then, key, status, past.index.time_at(timeline.ended or read.block.height) or 0)
     return tuple(sorted(found, key=lambda fail: (-fail.age, fail.reference, fail.id)))
 
 

@@ -90,12 +90,12 @@ class Instructions:
         if read.scope.reads_all:
             return True
         return concerns(
-            Reading(self._index.at(found.height), read.place, read.reader, read.scope), found.key, found.row
+            Reading(self._index.at(found.height), read.block, read.reader, read.scope), found.key, found.row
         )
 
     def open(self) -> Iterator[Found]:
         """Yield the instructions that are open at the report's last height, with one entry for each matched pair."""
-        height = self._read.place.height
+        height = self._read.block.height
         return (Found(key, row, height, self._books(height)) for key, row in open_instructions(self._read))
 
     def ended(self, after: int) -> Iterator[Change]:
@@ -108,7 +108,7 @@ class Instructions:
 
         Blocks are read on demand in growing batches, so stopping early is cheap.
         """
-        heights, size = range(after + 1, self._read.place.height + 1)[:: -1 if newest_first else 1], 1
+        heights, size = range(after + 1, self._read.block.height + 1)[:: -1 if newest_first else 1], 1
         while heights:
             window, heights = heights[:size], heights[size:]
             found = dict(self._changes(*sorted((window[0], window[-1]))))
@@ -180,7 +180,7 @@ class Instructions:
             row = books.row(InstructionRow, key)
             return row is None or not row.is_open or books.row(Pieces, Pieces.key(key)) is not None
 
-        last = self._read.place.height
+        last = self._read.block.height
         if (height := self._first(has_changed, created, last + 1)) > last:
             return 0
         if self._books(height).row(InstructionRow, key) is None:

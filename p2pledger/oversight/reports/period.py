@@ -25,7 +25,7 @@ The margin allows for an index that lags.
 
 def reading_at(past: Past, height: int, scope: Reader) -> Reading:
     """Return the context for reading the state after the block at a height, with a reader's permissions."""
-    return Reading(past.index.at(height), past.place(height), scope.key, scope)
+    return Reading(past.index.at(height), past.block_context(height), scope.key, scope)
 
 
 def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:

@@ -48,7 +48,7 @@ class Prices:
 
     def __init__(self, read: Reading, money: bytes, publishers: Sequence[bytes], max_age_days: int) -> None:
         self._read, self._publishers, self._max_age_days = read, publishers, max_age_days
-        self._day = calendar_of(read.version).day_of(read.place.time_ms)
+        self._day = calendar_of(read.version).day_of(read.block.time_ms)
         self._monies = [asset for asset, row in read.books.rows(Asset) if row.kind is AssetKind.MONEY]
         if money not in self._monies:
             hint = f"Name one of {', '.join(map(asset_text, self._monies[:8]))}" if self._monies else ""

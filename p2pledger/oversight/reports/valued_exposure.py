@@ -99,7 +99,7 @@ def valued_exposure(
 
 def _members(read: Reading, names: set[str], grouping: str) -> tuple[GroupMember, ...]:
     def claimed(party: bytes, topic: str) -> str:
-        claim = claim_of(read.books, read.place, party, topic) if read.scope.may_read(party) else None
+        claim = claim_of(read.books, read.block, party, topic) if read.scope.may_read(party) else None
         return "" if claim is None else claim.value
 
     parties = [(account, row, row.lei or account.hex()) for account, row in read.books.rows(Party)]

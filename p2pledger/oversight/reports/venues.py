@@ -98,7 +98,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
             due_ms = due_ms_of(row.calendar, row.settle_day, row.entry)
             since_entry[venue].append(told_ms - row.entry.time_ms)
             since_due[venue].append(max(0, told_ms - due_ms))
-    for stream, trades, height in past.index.stream_sizes(TAPE_STREAMS, after + 1, read.place.height):
+    for stream, trades, height in past.index.stream_sizes(TAPE_STREAMS, after + 1, read.block.height):
         counts[named(label_of(past.index.at(height), stream[1:33])[0])]["book_trades"] += trades
     lines = []
     for venue, count in sorted(counts.items()):

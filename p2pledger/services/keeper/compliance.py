@@ -116,24 +116,24 @@ def signer_of(books: Books, account: bytes) -> bytes:
     return keeper_of(books, asset) if asset and books.account(account) else account
 
 
-def require_allowed(books: Books, place: BlockContext, payment: Payment) -> None:
+def require_allowed(books: Books, block: BlockContext, payment: Payment) -> None:
     """Check a confidential payment against the market's rules.
 
     Raises Refused as the ledger would for a public transfer.
     """
     asset, sender, receiver = payment.asset, payment.sender, payment.receiver
-    require_unheld(books, place, asset, sender, payment.remaining)
+    require_unheld(books, block, asset, sender, payment.remaining)
     if receiver != sender:
         signer = signer_of(books, sender)
         # A pool's account pays only income and principal, and an expelled member still receives its debts.
         require_unexpelled(books, [signer] if pooled_asset(sender) else [signer, receiver])
         require_no_program(books, receiver)
-        permissions.require(books, place, signer, Transfer.code, asset=asset, amount=payment.amount)
+        permissions.require(books, block, signer, Transfer.code, asset=asset, amount=payment.amount)
         if holder_of(books, receiver) != holder_of(books, sender):
-            claims.judge(books, place, asset, holder_of(books, receiver))
+            claims.judge(books, block, asset, holder_of(books, receiver))
 
 
-def require_unheld(books: Books, place: BlockContext, asset: bytes, account: bytes, remaining: int) -> None:
+def require_unheld(books: Books, block: BlockContext, asset: bytes, account: bytes, remaining: int) -> None:
     """Raise Refused ``order_stops`` if a payment would spend units that a regulatory order holds.
 
     The account's held public units and its ``remaining`` units in notes must together cover the orders.
@@ -142,11 +142,11 @@ def require_unheld(books: Books, place: BlockContext, asset: bytes, account: byt
     for identifier, order in books.rows(OrderRow):
         covers = order.account == account if order.account else bool(order.party) and order.party == party
         if covers and order.asset in (b"", asset) and order.power is not Power.RELEASE:
-            if order.stands_at(place.time_ms):
+            if order.stands_at(block.time_ms):
                 if order.takes or not order.quantity:
                     raise Refused(Reason.ORDER_STOPS, rule=name_of(identifier))
                 quantities[identifier] = order.quantity
     if quantities:
-        public = sum(held.amount for held in holds_on(books, place, asset, account) if held.order in quantities)
+        public = sum(held.amount for held in holds_on(books, block, asset, account) if held.order in quantities)
         if public + remaining < sum(quantities.values()):
             raise Refused(Reason.ORDER_STOPS, rule=name_of(min(quantities)))

@@ -120,8 +120,8 @@ class Keeper:
 
     async def read(self, rule: Callable[[Books, BlockContext], _T]) -> _T:
         """Call ``rule`` on the ledger's current state, and return its result."""
-        place = BlockContext(self.register.height + 1, self.now_ms, self._spec, NEWEST_RULES)
-        return await self._rows.run(self.register.height, lambda books: rule(books, place))
+        block = BlockContext(self.register.height + 1, self.now_ms, self._spec, NEWEST_RULES)
+        return await self._rows.run(self.register.height, lambda books: rule(books, block))
 
     async def policy(self, account: bytes) -> Policy:
         return await self.read(lambda books, _: require_account(books, signer_of(books, account)).policy)

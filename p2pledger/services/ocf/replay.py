@@ -79,11 +79,11 @@ class Replay:
     def respond(self, kind: type[_T], name: str, *arguments: Value) -> _T:
         """Compute the response of a cap-table view from the replayed state."""
         if self._state is None:
-            self._state = _Rows((place, self.books.read(*place)) for place in self.books.written_keys())
-        place = BlockContext(0, self.day * DAY_MS, cast("Chainspec", None))  # These views read only the time.
+            self._state = _Rows((block, self.books.read(*block)) for block in self.books.written_keys())
+        block = BlockContext(0, self.day * DAY_MS, cast("Chainspec", None))  # These views read only the time.
         try:
             found = _VIEWS[name](
-                Reading(self._state, place, bytes(32)), Fields(arguments, what=name, count=len(arguments))
+                Reading(self._state, block, bytes(32)), Fields(arguments, what=name, count=len(arguments))
             )
         except NoView as error:
             raise InvalidInput(f"on {day_text(self.day)}, {error.sentence}", code=error.code) from None

@@ -63,7 +63,7 @@ def approvals(look: ReadContext, who: _Who = b"", after: _After = b"", limit: Li
     else:
         lines = iter(sorted(requests_of(look.read, accounts), key=lambda line: line.id))
     lines = (line for line in lines if line.status in OPEN_STATUSES)
-    return ApprovalList(look.read.place.time_ms, *page_of(lines, lambda line: line.id, after, limit))
+    return ApprovalList(look.read.block.time_ms, *page_of(lines, lambda line: line.id, after, limit))
 
 
 def approval(look: ReadContext, approval: Reference) -> ApprovalDetail:

@@ -240,7 +240,7 @@ def _margin_calls(look: ReadContext, own: _Own) -> _Items:
             sides = call.payer, contract.other(call.payer)
             yield AttentionItem("contract", key[1:33].hex(), "", *sides, call.asset, call.total)
     for _, market in read.books.rows(MarketRow):
-        prices = Prices(read.books, market, look.time_ms, read.place.rules_version)
+        prices = Prices(read.books, market, look.time_ms, read.block.rules_version)
         for key, member in read.books.rows(Member, Member.prefix(market.id)):
             account = key[17:49]
             if member.cap and may_read((account,)) and (missing := member.cap - prices.cover_value(account)) > 0:

@@ -128,13 +128,13 @@ def network(look: ReadContext) -> NetworkAnswer:
         RegisterLine(code.rstrip(b"\0").decode(), row.depository, row.name)
         for code, row in look.read.books.rows(Register)
     ]
-    words = genesis.engine, genesis.profile, look.read.place.rules_version
+    words = genesis.engine, genesis.profile, look.read.block.rules_version
     return NetworkAnswer(genesis.name, genesis.network_id, genesis.time_ms, *words, values, tuple(registers))
 
 
 def validators(look: ReadContext) -> ValidatorsAnswer:
     """The validator sets, by epoch."""
-    books, spec = look.read.books, look.read.place.spec
+    books, spec = look.read.books, look.read.block.spec
     guilty = {key[:32] for key, _ in books.rows(EvidenceRow)}
     sets = []
     for key, row in books.rows(ValidatorsRow):

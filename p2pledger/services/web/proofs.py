@@ -43,7 +43,7 @@ async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
     turns: tuple[ValidatorSetProof, ...] = ()
     if genesis.engine == "simplex":  # The next epoch may begin before the node has answered.
         soon = (await client.status()).final_height + genesis.parameters.epoch_blocks // 2
-        turns = await errand.look(lambda look: errand.desk.turns.up_to(look, look.read.place.spec.epoch_of(soon)))
+        turns = await errand.look(lambda look: errand.desk.turns.up_to(look, look.read.block.spec.epoch_of(soon)))
     try:
         data = await fetch_holding_proof(client, genesis, who, asset, turns)
         # An idle network never certifies its last state, but an earlier one with the same rows is as good.

@@ -91,7 +91,7 @@ class ReadContext:
         self.block_id = past.index.block_at(height) or b""
         self.scope = past.reader(key, session)
         self.read = self.reading(height)
-        self.time_ms = self.read.place.time_ms
+        self.time_ms = self.read.block.time_ms
         self.names = names_of(self.read.books, self.past.genesis.engine)
         self._called: dict[bytes, str] = {}
         self._owners: dict[bytes, str] = {}
@@ -105,20 +105,20 @@ class ReadContext:
     def reading(self, height: int) -> Reading:
         """Return a ``Reading`` of the state at another height, for the same reader and deadline."""
         state = _Limited(self.past.index.at(height), self._until_s)
-        return Reading(state, self.past.place(height), self.scope.key, self.scope)
+        return Reading(state, self.past.block_context(height), self.scope.key, self.scope)
 
     def at(self, height: int) -> ReadContext:
         """Return this context at another height. Names stay those of the request's height."""
         other = copy(self)
         other.read = self.reading(height)
-        other.height, other.time_ms = height, other.read.place.time_ms
+        other.height, other.time_ms = height, other.read.block.time_ms
         return other
 
     def limited(self, max_rows: int) -> ReadContext:
         """Return this context with a row budget. Reading raises ``TooLong`` once that is spent, or ``is_late``."""
         other = copy(self)
         state = _Limited(self.past.index.at(self.height), self._until_s - ANSWER_S / 2, max_rows)
-        other.read = Reading(state, self.read.place, self.scope.key, self.scope)
+        other.read = Reading(state, self.read.block, self.scope.key, self.scope)
         return other
 
     def own_accounts(self) -> tuple[set[bytes] | None, bool]:
@@ -250,7 +250,7 @@ class ReadContext:
             return response_of(read, name, arguments)
 
         def watched(state: Readable) -> Any:
-            return respond(Reading(state, self.read.place, self.scope.key, self.scope))
+            return respond(Reading(state, self.read.block, self.scope.key, self.scope))
 
         with refusals():
             try:

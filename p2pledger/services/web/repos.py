@@ -129,7 +129,7 @@ def repo(look: ReadContext, repo: Reference) -> RepoDetail:
 
 
 def _valuation(look: ReadContext, row: AgreementRow, opened: list[RepoRow]) -> MarginValuation:
-    prices = Prices(look.read.books, look.read.place, row.terms)
+    prices = Prices(look.read.books, look.read.block, row.terms)
     debtor, exposure = net_debt(prices, opened)
     pledges = pledges_of(look.read.books, row.terms, opened)
     collateral = sum(prices.worth(each.asset, each.units) for each in pledges if each.account == debtor)

@@ -59,7 +59,7 @@ class Turns:
                 raise Problematic(what, hint="Ask another node", code="no_certificate")
             if header.epoch == wanted and (signed := past.finals.certificate(VoteKind.FINALISE, block.id)):
                 self._turns.append(build_validator_proof(self._state, [header], Certificate.decode(signed)))
-            self._state = execute_block(self._state, batches, header=header, spec=look.read.place.spec).version
+            self._state = execute_block(self._state, batches, header=header, spec=look.read.block.spec).version
             self._height, self._block = block.height, block.id
 
     def _busy(self) -> Problematic:

@@ -123,8 +123,8 @@ class Network:
 
     @property
     def capacity(self) -> Capacity:
-        place = BlockContext(self.node.final_height, 0, Chainspec.of(self.world.genesis), 4)
-        return unpack(Capacity, view(self.node.final_version, place, bytes(32), "capacity", ()))
+        block = BlockContext(self.node.final_height, 0, Chainspec.of(self.world.genesis), 4)
+        return unpack(Capacity, view(self.node.final_version, block, bytes(32), "capacity", ()))
 
     def wait(self, seconds: int) -> None:
         self.world.run_until(self.world.now_us + 1_000_000 * seconds)

@@ -175,8 +175,8 @@ class Run:
 
     def view(self, name, *arguments):
         world = self.world
-        place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-        return response_of(Reading(world.version, place, key("csdc").public_key, None), name, arguments)
+        block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+        return response_of(Reading(world.version, block, key("csdc").public_key, None), name, arguments)
 
     def tasks(self, firm):
         return self.view("tasks", ACCOUNTS[firm]).lines

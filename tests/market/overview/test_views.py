@@ -477,7 +477,7 @@ def test_whatever_a_client_asks_gets_an_answer_or_a_code(world: World, pool: byt
     account_like = (ALICE, pool, trade.id, bytes(32), b"\xff" * 32, b"", b"y" * 31)
     numbers = (0, 1, 31, 50, 255, 256, 1_000, 1_001, 2**64 - 1)
     others: tuple[Value, ...] = (None, True, "text", (), (b"",), (encode((50,)),), (encode(trade.values()),) * 300)
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     asked = [(name, (number,) * count) for name, (count, _) in VIEWS.items() for number in numbers]
     for _ in range(4_000):
         name = dice.choice(tuple(VIEWS))
@@ -489,7 +489,7 @@ def test_whatever_a_client_asks_gets_an_answer_or_a_code(world: World, pool: byt
     answered = 0
     for name, arguments in asked:
         try:
-            view(world.version, place, key("alice").public_key, name, arguments)
+            view(world.version, block, key("alice").public_key, name, arguments)
             answered += 1
         except (NoView, PeerFault):
             pass

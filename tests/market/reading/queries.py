@@ -19,8 +19,8 @@ def asked(world, reader, kind, name, *arguments):
 
 def seen(world: World, kind: type[T], name: str, *arguments: Value, reader: str = "alice") -> T:
     """A view as a client gets it, through its bytes, of the newest state at the time of its block."""
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    statement = unpack(kind, view(world.version, place, key(reader).public_key, name, arguments))
+    block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    statement = unpack(kind, view(world.version, block, key(reader).public_key, name, arguments))
     assert unpack(kind, pack(statement)) == statement
     return statement
 

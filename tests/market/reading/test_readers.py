@@ -308,12 +308,12 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     }
     private = {name for name, tells in views.AUDIENCES.items() if tells not in (Tells.PUBLIC, Tells.NAMED)}
     assert set(arguments) == private, "say here how a new view is asked about others"
-    place = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
+    block = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
     told = {}
     for name, asked in arguments.items():
         for who in ("carol", "alice"):
             with suppress(views.NoView):
-                told[name, who] = views.view(closed.version, place, key(who).public_key, name, asked)
+                told[name, who] = views.view(closed.version, block, key(who).public_key, name, asked)
     for name in arguments:
         answer = told.get((name, "carol"), b"")
         assert ALICE not in answer, name
@@ -329,7 +329,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         encode(each.values()) for each in (Transfer(ALICE, BOB, BOND, 1), Transfer(account("carol"), BOB, BOND, 9))
     ]
     asked = (tuple(probe),)
-    data = views.view(closed.version, place, key("carol").public_key, "shortages", asked)
+    data = views.view(closed.version, block, key("carol").public_key, "shortages", asked)
     assert unpack(Shortages, data).lines == (), "what Carol lacks would tell that Alice has enough"
     for name in ("instructions", "orders", "order_records", "settled", "shortages"):
         assert len(told[name, "alice"]) > len(told[name, "carol"]), name
@@ -348,10 +348,10 @@ def test_pages_end_in_time_and_name_no_trade_of_others(closed: World) -> None:
                 for row_key, row in closed.version.scan(table, others.id):
                     branch.put(table, identifier + row_key[32:], row)
         closed.version = branch.commit()
-    place = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
+    block = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
     found, cursors, after = [], [], b""
     while True:
-        data = views.view(closed.version, place, key("carol").public_key, "instructions", (b"", after, 100))
+        data = views.view(closed.version, block, key("carol").public_key, "instructions", (b"", after, 100))
         page = unpack(InstructionList, data)
         found += [line.id for line in page.lines]
         if not page.next:

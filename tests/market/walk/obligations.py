@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from tests.market.walk.ways import Ways
 
 
-def with_debts(version: core.Version, place: BlockContext) -> core.Version:
+def with_debts(version: core.Version, block: BlockContext) -> core.Version:
     """Mutual debts in a money that the debtors lack. Few walks would get two such debts to set off by chance.
 
     A debtor leaves the bulk path, so these debtors are parties that do not trade.
@@ -34,7 +34,7 @@ def with_debts(version: core.Version, place: BlockContext) -> core.Version:
     with version.branch() as branch:
         books = Books(branch)
         for number, (debtor, creditor) in enumerate(permutations(parties, 2)):
-            owe(books, place, debtor, creditor, BASE_CASH, 900 + number, DebtCause.CONTRACT, bytes(32))
+            owe(books, block, debtor, creditor, BASE_CASH, 900 + number, DebtCause.CONTRACT, bytes(32))
         books.post(branch)
         return branch.commit()
 

@@ -112,7 +112,7 @@ def endings(room: Room) -> Iterator[list[Operation]]:
 def ask_views(stage: Stage) -> None:
     """Ask each view that lists records. None may fail on a record that refers to a retired one."""
     books, who = stage.books, account("alice")
-    place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
+    block = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
     given = {"party": who, "venue": account("sse"), "account": who, "subject": who, "member": who, "asset": BOND}
     markets = [(row.name, number) for _, row in books.rows(MarketRow) for number in (1, row.cycle - 1)]
     for name, arguments in views.ARGUMENTS.items():
@@ -123,7 +123,7 @@ def ask_views(stage: Stage) -> None:
                 values.get(each.name, 0 if type(each).__name__ in ("Number", "Switch") else b"") for each in arguments
             ]
             with suppress(views.NoView, PeerFault):  # The second if it needs other arguments.
-                views.view(stage.version, place, stage.genesis.validators[0].key, name, tuple(asked))
+                views.view(stage.version, block, stage.genesis.validators[0].key, name, tuple(asked))
 
 
 def open_business(books: Books) -> tuple[set[bytes], set[bytes]]:

@@ -288,8 +288,8 @@ class Stage:
             ]
             changed = list(changed_rows(before, self.version, without=(Table.REPLAY, Table.ENGINE)))
             if auditor:
-                place = BlockContext(at.height, time_ms, self.spec, self.rules_version)
-                findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], changed, place)
+                block = BlockContext(at.height, time_ms, self.spec, self.rules_version)
+                findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], changed, block)
                 assert not findings, findings
             self.causes += check_causes(before, outcome, columns, at, changed)
             if self.retirements:
@@ -386,8 +386,8 @@ class Stage:
     def _compare_indexed_reports(self) -> None:
         """The tasks and the exposure of one party at a time are the same with and without the indexes."""
         party = account(list(ROLES)[self.height % len(ROLES)])
-        place = BlockContext(self.height, self.now_ms, self.spec, self.rules_version)
-        indexed, scanned = (Reading(self.version, place, key("csdc").public_key) for _ in range(2))
+        block = BlockContext(self.height, self.now_ms, self.spec, self.rules_version)
+        indexed, scanned = (Reading(self.version, block, key("csdc").public_key) for _ in range(2))
         scanned.has_indexes = False
         answers = []
         for read in (indexed, scanned):
@@ -495,8 +495,8 @@ def founded(engine: str, earlier_rules: int = 0, retention_days: int = 0) -> Sta
 
     found(stage, do)
     if stage.rules_version >= 5 and type(stage) is Stage:  # The state of a real chain follows from its blocks alone.
-        place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
-        stage.version = with_links(with_debts(stage.version, place), place)
+        block = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
+        stage.version = with_links(with_debts(stage.version, block), block)
     stage.checked, stage.reference, stage.spots = True, copy_into(_reference, stage.version), spots(stage.version)
     stage.mirrored = stage.version
     stage.add_up()

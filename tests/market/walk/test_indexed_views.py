@@ -48,8 +48,8 @@ def questions(stage):
 
 
 def answer(stage, version, name, *arguments):
-    place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
-    read = Reading(version, place, key("regulator").public_key)
+    block = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
+    read = Reading(version, block, key("regulator").public_key)
     try:
         return exposures(read, party=arguments[0]) if name == "exposure" else response_of(read, name, arguments)
     except NoView as refusal:

@@ -75,7 +75,7 @@ def test_a_reader_exports_only_its_programs_and_calls(days, reader, counts):
 def test_exposure_is_to_the_program_and_then_to_its_heir(days):
     def lines(reader, height, party=b""):
         scope = past.reader(key(reader).public_key, reader)
-        found = exposures(Reading(past.index.at(height), past.place(height), scope.key, scope), party=party)
+        found = exposures(Reading(past.index.at(height), past.block_context(height), scope.key, scope), party=party)
         return [(each.creditor, each.debtor, each.asset, each.payments, each.secured) for each in found if each.gross]
 
     last = days.world.height

@@ -86,7 +86,7 @@ def test_the_index_and_the_chain_give_the_same_trail(loan):
     with closing(Past.beside(node_of(loan.directory))) as past:
         read = reading_at(past, past.index.height, past.reader())
         subject = find_subject(read, "LOAN-1", past=past)
-        replayed = filter(None, (evidence_of(block, subject, read) for block in replay(past, read.place.height)))
+        replayed = filter(None, (evidence_of(block, subject, read) for block in replay(past, read.block.height)))
         assert list(trail(past, read, subject)) == [step_of(each, subject=subject) for each in replayed]
 
 

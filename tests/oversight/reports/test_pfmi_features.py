@@ -55,7 +55,7 @@ def stated(world, number):
     past = SimpleNamespace(
         genesis=world.genesis,
         index=SimpleNamespace(at=lambda _: world.version),
-        place=lambda height: replace(world.place, height=height, time_ms=world.now_ms),
+        block_context=lambda height: replace(world.place, height=height, time_ms=world.now_ms),
         reader=lambda: Reader(world.version, bytes(32)),
     )
     return "\n".join(each.text for each in disclosure_of(past, world.height, "", {}).principles[number - 1].statements)
@@ -152,7 +152,7 @@ def test_changes_of_the_rulebook_are_sentences():
     past = SimpleNamespace(
         genesis=world.genesis,
         index=SimpleNamespace(at=lambda height: states[height][0], height=world.height, time_at=lambda _: 0),
-        place=lambda height: replace(states[height][1], height=height),
+        block_context=lambda height: replace(states[height][1], height=height),
         reader=lambda: Reader(world.version, bytes(32)),
     )
     changes = disclosure_of(past, world.height, str(since), {}).changes

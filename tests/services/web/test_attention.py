@@ -47,7 +47,7 @@ def look_at(market, reader="regulator"):
     past = SimpleNamespace(
         index=SimpleNamespace(at=lambda height: market.version, block_at=lambda height: b""),
         reader=lambda *session: Reader(market.version, *session),
-        place=lambda height: market.place,
+        block_context=lambda height: market.place,
         last_height=last_height,
         genesis=SimpleNamespace(engine="simplex"),
     )

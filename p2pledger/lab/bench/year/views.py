@@ -69,10 +69,10 @@ def time_views(states: Sequence[tuple[Readable, BlockContext, Question]]) -> dic
     return found
 
 
-def _ask(name: str, state: Readable, place: BlockContext, question: Question) -> bytes | str:
+def _ask(name: str, state: Readable, block: BlockContext, question: Question) -> bytes | str:
     """Return the response, or the code of the refusal."""
     question = question.others.get(name, question)
     try:
-        return view(state, place, question.reader, name, question.arguments(name))
+        return view(state, block, question.reader, name, question.arguments(name))
     except NoView as refusal:
         return refusal.code

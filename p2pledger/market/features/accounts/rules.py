@@ -52,12 +52,12 @@ class TransferRule:
     def must_sign(self, books: Books, operation: tx.Transfer) -> Iterator[bytes]:
         yield operation.source
 
-    def execute(self, books: Books, operation: tx.Transfer, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Transfer, block: BlockContext) -> None:
         require_amount(operation.amount)
         if operation.source == operation.target:
             raise Refused(Reason.SAME_ACCOUNT)
         units = operation.asset, operation.source, FREE_SPOT, operation.target, FREE_SPOT, operation.amount
-        move(books, place, Movement(*units, Cause.OWNER, operation.code, payment_reference=operation.reference))
+        move(books, block, Movement(*units, Cause.OWNER, operation.code, payment_reference=operation.reference))
 
 
 class LockRule:
@@ -74,7 +74,7 @@ class LockRule:
     def must_sign(self, books: Books, operation: tx.Lock) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: tx.Lock, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Lock, block: BlockContext) -> None:
         require_amount(operation.amount)
         if operation.controller == operation.account:
             raise Refused(Reason.SAME_ACCOUNT)
@@ -82,7 +82,7 @@ class LockRule:
         require_no_program(books, operation.controller)  # It could never release them.
         asset, account, amount = operation.asset, operation.account, operation.amount
         spot = Spot(Bucket.LOCKED, operation.controller)
-        move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
+        move(books, block, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
 
 
 class ReleaseRule:
@@ -98,7 +98,7 @@ class ReleaseRule:
     def must_sign(self, books: Books, operation: tx.Release) -> Iterator[bytes]:
         yield acting_for(books, operation.controller)
 
-    def execute(self, books: Books, operation: tx.Release, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Release, block: BlockContext) -> None:
         asset, account, amount = operation.asset, operation.account, operation.amount
         spot = Spot(Bucket.LOCKED, operation.controller)
         require_amount(amount)
@@ -106,7 +106,7 @@ class ReleaseRule:
         require_in(
             books, asset, account, spot, amount
         )  # before the account, which need not exist where nothing is locked
-        move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation.code))
+        move(books, block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation.code))
 
 
 class IssueRule:
@@ -123,9 +123,9 @@ class IssueRule:
     def must_sign(self, books: Books, operation: tx.Issue) -> Iterator[bytes]:
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: tx.Issue, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Issue, block: BlockContext) -> None:
         asset, target, amount = operation.asset, operation.target, operation.amount
-        move(books, place, Movement(asset, None, FREE_SPOT, target, FREE_SPOT, amount, Cause.CREATION, operation.code))
+        move(books, block, Movement(asset, None, FREE_SPOT, target, FREE_SPOT, amount, Cause.CREATION, operation.code))
 
 
 class RedeemRule:
@@ -142,10 +142,10 @@ class RedeemRule:
         yield operation.source
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: tx.Redeem, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Redeem, block: BlockContext) -> None:
         asset, source, amount = operation.asset, operation.source, operation.amount
         move(
-            books, place, Movement(asset, source, FREE_SPOT, None, FREE_SPOT, amount, Cause.DESTRUCTION, operation.code)
+            books, block, Movement(asset, source, FREE_SPOT, None, FREE_SPOT, amount, Cause.DESTRUCTION, operation.code)
         )
 
 
@@ -166,7 +166,7 @@ class DefineRule:
         yield register.depository
         yield operation.issuer
 
-    def execute(self, books: Books, operation: tx.Define, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Define, block: BlockContext) -> None:
         asset, kind, instrument = operation.asset, AssetKind(operation.kind), operation.asset[:12]
         if kind is AssetKind.SECURITY and not is_valid_isin(instrument.decode("ascii", "replace")):
             raise Refused(Reason.BAD_ISIN)
@@ -176,7 +176,7 @@ class DefineRule:
             raise Refused(Reason.ASSET_EXISTS)
         flags = money.flags_at_birth(books, asset, kind) | permissions.flags_at_birth(books, asset)
         books.put_asset(asset, Asset(kind, operation.decimals, operation.issuer, operation.name, flags=flags))
-        if kind is AssetKind.SECURITY and place.has(Gate.LIMITS_SPAN_REGISTERS):
+        if kind is AssetKind.SECURITY and block.has(Gate.LIMITS_SPAN_REGISTERS):
             inherit_units(books, asset)
 
 
@@ -193,13 +193,13 @@ class OpenRule:
     def must_sign(self, books: Books, operation: tx.Open) -> Iterator[bytes]:
         yield operation.opener
 
-    def execute(self, books: Books, operation: tx.Open, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Open, block: BlockContext) -> None:
         account = opened_account_id(operation.opener, operation.salt, operation.policy.values())
         if operation.policy.version != 1:
             raise Refused(Reason.BAD_POLICY_VERSION)
         if books.account(account) is not None:
             raise Refused(Reason.ACCOUNT_EXISTS)
-        if operation.policy == SUSPENDED_POLICY and place.has(Gate.PRIVATE_OPENING_HOLDINGS):
+        if operation.policy == SUSPENDED_POLICY and block.has(Gate.PRIVATE_OPENING_HOLDINGS):
             if books.row(MarkerRow, MarkerRow.key(account)) is not None:
                 raise Refused(Reason.ACCOUNT_EXISTS)
             if marker := make_marker(books, operation):
@@ -221,7 +221,7 @@ class SetPolicyRule:
     def must_sign(self, books: Books, operation: tx.SetPolicy) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: tx.SetPolicy, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.SetPolicy, block: BlockContext) -> None:
         row = require_account(books, operation.account)
         if operation.policy.version != row.policy.version + 1:
             raise Refused(Reason.BAD_POLICY_VERSION)
@@ -242,7 +242,7 @@ class SetFinalityRule:
     def must_sign(self, books: Books, operation: tx.SetFinality) -> Iterator[bytes]:
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: tx.SetFinality, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.SetFinality, block: BlockContext) -> None:
         require_asset(books, operation.asset)
         books.put_finality(operation.asset, FinalityRow(operation.confirmations) if operation.confirmations else None)
 

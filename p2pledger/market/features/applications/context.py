@@ -194,14 +194,22 @@ class Context:
     """The store, the block and the caller of one run of a method. It is valid only during that run."""
 
     __slots__ = (
-        "_books", "_may_write", "_meter", "_method", "_methods", "_payments", "_place", "_sender", "_unaccepted",
+        "_block",
+        "_books",
+        "_may_write",
+        "_meter",
+        "_method",
+        "_methods",
+        "_payments",
+        "_sender",
+        "_unaccepted",
         "store",
     )  # fmt: skip
 
     store: Store
     """The application's state."""
     _books: Books
-    _place: BlockContext
+    _block: BlockContext
     _meter: Meter
     _methods: Mapping[str, Method]
     _method: Method
@@ -223,12 +231,12 @@ class Context:
     @property
     def time_ms(self) -> int:
         """The block's Unix time. A query gets that of the newest block, which may be old on an idle network."""
-        return self._place.time_ms
+        return self._block.time_ms
 
     @property
     def height(self) -> int:
         """The block's height."""
-        return self._place.height
+        return self._block.height
 
     @ledger_entry
     def paid(self, asset: str) -> int:
@@ -260,7 +268,7 @@ class Context:
         try:
             if self._books.asset(identifier) is None:
                 return 0
-            return disposable(self._books, self._place, identifier, APPLICATION_ACCOUNT)
+            return disposable(self._books, self._block, identifier, APPLICATION_ACCOUNT)
         except Exception as error:
             self._meter.note(error)
             raise
@@ -285,7 +293,7 @@ class Context:
         mark = self._books.savepoint()
         try:
             move_payment(
-                self._books, self._place, self._method.line.name, APPLICATION_ACCOUNT, bytes(target), identifier, units
+                self._books, self._block, self._method.line.name, APPLICATION_ACCOUNT, bytes(target), identifier, units
             )
         except Exception as error:
             self._books.roll_back_in_place(mark)
@@ -303,7 +311,7 @@ class Context:
         data = encode_within(fields, MAX_RESULT_BYTES, "an event")
         self._meter.spend(1)
         try:
-            add_event(self._books, self._place, name, data)
+            add_event(self._books, self._block, name, data)
         except Exception as error:
             self._meter.note(error)
             raise
@@ -321,7 +329,7 @@ class Context:
             raise ValueError(f"{method!r} is not the name of a @scheduled method")
         data = encode_within(check_arguments(found.line.parameters, arguments), MAX_VALUE_BYTES, "a wake-up")
         self._meter.spend(1 + len(data) // _STEP_BYTES)
-        due_ms = max(time_ms, self._place.time_ms + 1)
+        due_ms = max(time_ms, self._block.time_ms + 1)
         reference = sha256(encode((due_ms, method, data))).digest()
         try:
             schedule(self._books, due_ms, DueKind.WAKE_APPLICATION, reference)
@@ -337,7 +345,7 @@ class Context:
 
 def create_context(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     methods: Mapping[str, Method],
     method: Method,
     meter: Meter,
@@ -349,7 +357,7 @@ def create_context(
     context._books = store._books = books
     context._meter = store._meter = meter
     context._may_write = store._may_write = method.line.kind not in ("query", "invariant")
-    context._place, context._methods, context._method, context._sender = place, methods, method, sender
+    context._block, context._methods, context._method, context._sender = block, methods, method, sender
     context._payments = payments or {}
     context._unaccepted = dict(context._payments)
     context.store = store
@@ -362,12 +370,12 @@ def unaccepted_payments(context: Context) -> list[tuple[bytes, int]]:
 
 
 def move_payment(
-    books: Books, place: BlockContext, method: str, source: bytes, target: bytes, asset: bytes, units: int
+    books: Books, block: BlockContext, method: str, source: bytes, target: bytes, asset: bytes, units: int
 ) -> None:
     """Move units to or from the application's account. An application is no way around a permission on transfers."""
-    permissions.require(books, place, source, Transfer.code, asset=asset, amount=units)
+    permissions.require(books, block, source, Transfer.code, asset=asset, amount=units)
     route, purpose = (source, FREE_SPOT, target, FREE_SPOT), Purpose(ApplicationPayment(method))
-    move(books, place, Movement(asset, *route, units, Cause.OWNER, CallApplication.code, purpose))
+    move(books, block, Movement(asset, *route, units, Cause.OWNER, CallApplication.code, purpose))
 
 
 def last_event(books: Books) -> int:
@@ -376,10 +384,10 @@ def last_event(books: Books) -> int:
     return 0 if row is None else row.number
 
 
-def add_event(books: Books, place: BlockContext, name: str, fields: bytes) -> None:
+def add_event(books: Books, block: BlockContext, name: str, fields: bytes) -> None:
     """Write the next event, and delete the one that it displaces."""
     number = last_event(books) + 1
-    event = ApplicationEvent(place.height, place.time_ms, books.signed.id if books.signed else b"", name, fields)
+    event = ApplicationEvent(block.height, block.time_ms, books.signed.id if books.signed else b"", name, fields)
     books.put(LastEvent, _LAST_EVENT_KEY, LastEvent(number))
     books.put(ApplicationEvent, ApplicationEvent.key(number.to_bytes(8)), event)
     if number > KEPT_EVENTS:

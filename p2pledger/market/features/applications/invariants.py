@@ -29,13 +29,13 @@ def check_application(state: Readable) -> Iterator[str]:
         yield from (f"wake-up {each.hex()} has no task" for each in sorted(waiting))
 
 
-def broken_invariants(state: Readable, place: BlockContext) -> Iterator[str]:
+def broken_invariants(state: Readable, block: BlockContext) -> Iterator[str]:
     """Run the application's ``@invariant`` methods on a state, and describe each one that fails."""
     books = Books(state)
-    code = code_in_force(books, place)
+    code = code_in_force(books, block)
     for name, method in code.methods.items():
         if method.line.kind == "invariant":
-            context = create_context(books, place, code.methods, method, Meter(U64_MAX))
+            context = create_context(books, block, code.methods, method, Meter(U64_MAX))
             try:
                 if run_method(method, code.instance, context, {}) is False:
                     yield f"{name} has returned False"

@@ -38,53 +38,53 @@ def found_application(books: Books, genesis: Genesis) -> None:
     """Write the application's first rows, and run its ``setup``. Raises BadConfiguration if that fails."""
     entry = genesis.application
     assert entry is not None
-    place = BlockContext(0, genesis.time_ms, Chainspec.of(genesis), genesis.rules)
+    block = BlockContext(0, genesis.time_ms, Chainspec.of(genesis), genesis.rules)
     books.put_account(APPLICATION_ACCOUNT, Account(SUSPENDED_POLICY, int(AccountFlag.PROGRAM)))
-    _put_version(books, place, 1, entry.name, entry.digest)
-    code = code_in_force(books, place)
+    _put_version(books, block, 1, entry.name, entry.digest)
+    code = code_in_force(books, block)
     if setup := code.methods.get("setup"):
         try:
-            run(books, place, code, setup, {}, Meter(HOOK_STEPS))
+            run(books, block, code, setup, {}, Meter(HOOK_STEPS))
         except Refused as refusal:
             why = refusal.traceback if isinstance(refusal, MethodFailed) else refusal.rule
             raise BadConfiguration(f"{code.name}.setup has failed", why=why, code="bad_application") from None
 
 
-def wake(books: Books, place: BlockContext, reference: bytes) -> int:
+def wake(books: Books, block: BlockContext, reference: bytes) -> int:
     """Run a wake-up, and return its cost."""
     row = books.row(ScheduledCall, ScheduledCall.key(reference))
     assert row is not None, "a wake-up of the application has no row"
     books.put(ScheduledCall, ScheduledCall.key(reference), None)
-    code, meter, mark = code_in_force(books, place), Meter(CALL_STEPS), books.savepoint()
+    code, meter, mark = code_in_force(books, block), Meter(CALL_STEPS), books.savepoint()
     try:
-        run(books, place, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
+        run(books, block, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
     except Refused as refusal:
         books.roll_back_in_place(mark)
-        add_event(books, place, "wake_up_failed", encode_value({"method": row.method, "reason": _reason_of(refusal)}))
+        add_event(books, block, "wake_up_failed", encode_value({"method": row.method, "reason": _reason_of(refusal)}))
     return _cost_of(meter)
 
 
-def upgrade(books: Books, place: BlockContext, reference: bytes) -> int:
+def upgrade(books: Books, block: BlockContext, reference: bytes) -> int:
     """Switch to the version that a vote has accepted, unless its ``migrate`` fails. Return the cost."""
     old = require_application(books)
-    code = find_code(place.spec.network_id, old.next_digest, old.next_name)
+    code = find_code(block.spec.network_id, old.next_digest, old.next_name)
     meter, mark, digest = Meter(HOOK_STEPS), books.savepoint(), old.next_digest.hex()
     try:
         if migrate := code.methods.get("migrate"):
-            run(books, place, code, migrate, {}, meter)
+            run(books, block, code, migrate, {}, meter)
     except Refused as refusal:
         books.roll_back_in_place(mark)
         books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(old.version, old.name, old.digest))
-        add_event(books, place, "upgrade_failed", encode_value({"hash": digest, "reason": _reason_of(refusal)}))
+        add_event(books, block, "upgrade_failed", encode_value({"hash": digest, "reason": _reason_of(refusal)}))
     else:
-        _put_version(books, place, old.version + 1, old.next_name, old.next_digest)
-        add_event(books, place, "upgraded", encode_value({"hash": digest, "version": old.version + 1}))
+        _put_version(books, block, old.version + 1, old.next_name, old.next_digest)
+        add_event(books, block, "upgraded", encode_value({"hash": digest, "version": old.version + 1}))
     return _cost_of(meter)
 
 
-def _put_version(books: Books, place: BlockContext, version: int, name: str, digest: bytes) -> None:
+def _put_version(books: Books, block: BlockContext, version: int, name: str, digest: bytes) -> None:
     books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(version, name, digest))
-    row = ApplicationVersion(name, digest, place.height)
+    row = ApplicationVersion(name, digest, block.height)
     books.put(ApplicationVersion, ApplicationVersion.key(version.to_bytes(4)), row)
 
 

@@ -41,9 +41,9 @@ class CallApplicationRule:
     def must_sign(self, books: Books, operation: CallApplication) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CallApplication, place: BlockContext) -> None:
-        by, signed, entry = operation.by, books.signed, place.spec.application
-        permissions.require(books, place, by, operation.code)
+    def execute(self, books: Books, operation: CallApplication, block: BlockContext) -> None:
+        by, signed, entry = operation.by, books.signed, block.spec.application
+        permissions.require(books, block, by, operation.code)
         # A view that tries operations has no transaction, and must not run user code.
         if entry is None or signed is None:
             raise Refused(Reason.NO_APPLICATION)
@@ -52,20 +52,20 @@ class CallApplicationRule:
         calls = [each for each in signed.transaction.operations if type(each) is CallApplication]
         if len(calls) != 1 or calls[0] is not operation:  # Its result and its work belong to the transaction.
             raise Refused(Reason.BAD_CALL, "a transaction has at most one call")
-        code = code_in_force(books, place)
+        code = code_in_force(books, block)
         method, arguments = bind_call(code, "transaction", operation.method, operation.arguments)
         payments = {each.asset: each.amount for each in operation.payments}
         if len(payments) < len(operation.payments):
             raise Refused(Reason.BAD_CALL, "two payments are in the same asset")
         for asset, units in payments.items():
-            move_payment(books, place, operation.method, by, APPLICATION_ACCOUNT, asset, units)
-        if value := run(books, place, code, method, arguments, Meter(CALL_STEPS), MAX_RESULT_BYTES, by, payments):
+            move_payment(books, block, operation.method, by, APPLICATION_ACCOUNT, asset, units)
+        if value := run(books, block, code, method, arguments, Meter(CALL_STEPS), MAX_RESULT_BYTES, by, payments):
             if signed.transaction.once:
-                key = KeyedResultRow.key(place.height.to_bytes(8), signed.id)
-                books.put(KeyedResultRow, key, KeyedResultRow(place.time_ms, value))
+                key = KeyedResultRow.key(block.height.to_bytes(8), signed.id)
+                books.put(KeyedResultRow, key, KeyedResultRow(block.time_ms, value))
             else:
-                key = CallResultRow.key(place.height.to_bytes(8), signed.id)
-                books.put(CallResultRow, key, CallResultRow(place.time_ms, value))
+                key = CallResultRow.key(block.height.to_bytes(8), signed.id)
+                books.put(CallResultRow, key, CallResultRow(block.time_ms, value))
 
 
 def open_caller_account(books: Books, signed: SignedTransaction) -> None:
@@ -77,15 +77,15 @@ def open_caller_account(books: Books, signed: SignedTransaction) -> None:
                 books.put_account(payer, Account(Policy.of(key)))
 
 
-def result_lifetime_ms(books: Books, place: BlockContext, *, is_keyed: bool) -> int:
+def result_lifetime_ms(books: Books, block: BlockContext, *, is_keyed: bool) -> int:
     """Return how long a call's result is kept. One with an idempotency key outlasts every repeat of its call."""
-    return 2 * lifetime_ms(books, place) + DAY_MS if is_keyed else _RESULT_LIFETIME_MS
+    return 2 * lifetime_ms(books, block) + DAY_MS if is_keyed else _RESULT_LIFETIME_MS
 
 
-def forget_results(branch: core.Branch, place: BlockContext, limit: int) -> None:
+def forget_results(branch: core.Branch, block: BlockContext, limit: int) -> None:
     """Delete up to ``limit`` expired results of each kind, the oldest first."""
     for kind in CallResultRow, KeyedResultRow:
-        expired_ms = place.time_ms - result_lifetime_ms(Books(branch), place, is_keyed=kind is KeyedResultRow)
+        expired_ms = block.time_ms - result_lifetime_ms(Books(branch), block, is_keyed=kind is KeyedResultRow)
         left = limit
         for _ in range(_MAX_FORGOTTEN_BLOCKS):
             oldest = branch.scan(Table.PROGRAMS, kind.prefix(), limit=1)

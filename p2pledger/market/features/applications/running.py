@@ -44,10 +44,10 @@ class MethodFailed(Refused):
         self.summary, self.message, self.traceback = summary, message, traceback
 
 
-def code_in_force(books: Books, place: BlockContext) -> ApplicationCode:
+def code_in_force(books: Books, block: BlockContext) -> ApplicationCode:
     """Return the code that the state names. Refuses with ``no_application``, or raises NodeStopped if it is missing."""
     row = require_application(books)
-    return find_code(place.spec.network_id, row.digest, row.name)
+    return find_code(block.spec.network_id, row.digest, row.name)
 
 
 def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> tuple[Method, dict[str, Any]]:
@@ -64,7 +64,7 @@ def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> 
 
 def run(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     code: ApplicationCode,
     method: Method,
     arguments: Mapping[str, Any],
@@ -77,7 +77,7 @@ def run(
 
     After a refusal, the caller must discard the writes.
     """
-    context = create_context(books, place, code.methods, method, meter, sender, payments)
+    context = create_context(books, block, code.methods, method, meter, sender, payments)
     refusal: Refused | None = None
     data = b""
     try:
@@ -105,7 +105,7 @@ def run(
         return data
     if isinstance(refusal, MethodFailed):
         reference = books.signed.id if books.signed else b""
-        place.application_faults.append(Fault(FAULT_ITEM, reference, refusal.traceback, refusal.summary))
+        block.application_faults.append(Fault(FAULT_ITEM, reference, refusal.traceback, refusal.summary))
     raise refusal
 
 

@@ -45,7 +45,7 @@ EVENT_PAGE: Final = 500
 
 def application(read: Reading, fields: Fields) -> ApplicationInfo:
     """The network's application: its versions and its methods."""
-    code, entry = _require_code(read), read.place.spec.application
+    code, entry = _require_code(read), read.block.spec.application
     assert entry is not None
     versions = [
         VersionLine(int.from_bytes(key[1:5]), row.name, row.digest, row.height)
@@ -62,10 +62,10 @@ def application_query(read: Reading, fields: Fields) -> QueryValue:
     name, data = fields.text("method", most=64), fields.binary("arguments", most=MAX_VALUE_BYTES)
     _require_full_access(read)
     code = _require_code(read)
-    block = read.place.height, read.place.time_ms
+    block = read.block.height, read.block.time_ms
     try:
         method, arguments = bind_call(code, "query", name, data)
-        value = run(read.books, read.place, code, method, arguments, Meter(QUERY_STEPS), MAX_QUERY_RESULT_BYTES)
+        value = run(read.books, read.block, code, method, arguments, Meter(QUERY_STEPS), MAX_QUERY_RESULT_BYTES)
     except MethodFailed as failure:
         text = f"{failure.summary}: {failure.message}".removesuffix(": ")
         return QueryValue(int(failure.reason), text, b"", *block)
@@ -82,7 +82,7 @@ def application_result(read: Reading, fields: Fields) -> CallValue:
     is_keyed = bool(fields.integer("is_keyed", most=1))
     books = read.books
     row = books.row(CallResultRow, CallResultRow.key(*name)) or books.row(KeyedResultRow, KeyedResultRow.key(*name))
-    kept_from_ms = read.place.time_ms - result_lifetime_ms(books, read.place, is_keyed=is_keyed)
+    kept_from_ms = read.block.time_ms - result_lifetime_ms(books, read.block, is_keyed=is_keyed)
     return CallValue(b"" if row is None else row.value, max(0, kept_from_ms))
 
 
@@ -112,7 +112,7 @@ def _require_application(read: Reading) -> None:
 def _require_code(read: Reading) -> ApplicationCode:
     _require_application(read)
     try:
-        return code_in_force(read.books, read.place)
+        return code_in_force(read.books, read.block)
     except NodeStopped as missing:
         raise NoView(missing.code, missing.what) from None
 

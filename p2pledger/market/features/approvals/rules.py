@@ -202,19 +202,19 @@ class RequestApprovalRule(_SignedByOneKey):
     refuses     unknown_party, identifier_used, bad_draft, bad_approval
     """
 
-    def execute(self, books: Books, operation: RequestApproval, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RequestApproval, block: BlockContext) -> None:
         by = operation.by
         identifier = operation.id
         index = AccountApproval.key(operation.by, operation.salt)
-        if not place.spec.parameters.least_fee:
+        if not block.spec.parameters.least_fee:
             require_party(books, by)
         if books.row(AccountApproval, index) or books.row(ApprovalRow, ApprovalRow.key(identifier)):
             raise Refused(Reason.IDENTIFIER_USED)
-        require_deadline(operation.expires_ms, place)
+        require_deadline(operation.expires_ms, block)
         keys = _signing_keys(books, by)
         row = ApprovalRow(operation, holder_of(books, by), keys[0], keys, operation.digest)
-        if place.has(Gate.PRICES_KEEP_THEIR_DATE):
-            row = replace(row, posted_ms=place.time_ms)
+        if block.has(Gate.PRICES_KEEP_THEIR_DATE):
+            row = replace(row, posted_ms=block.time_ms)
         _charge(books, row.party, row.size_bytes)
         books.put(ApprovalRow, ApprovalRow.key(identifier), row)
         books.put(AccountApproval, index, AccountApproval(identifier))
@@ -232,20 +232,20 @@ class AddApprovalStepRule(_SignedByOneKey):
     refuses     unknown_approval, approval_ended, bad_approval, bad_draft, register_closed
     """
 
-    def execute(self, books: Books, operation: AddApprovalStep, place: BlockContext) -> None:
-        row = _require_open(books, operation, place.time_ms)
+    def execute(self, books: Books, operation: AddApprovalStep, block: BlockContext) -> None:
+        row = _require_open(books, operation, block.time_ms)
         step = ApprovalStep(operation.salt, operation.operations)
         number = row.posted_count + 1
         is_last = number == row.terms.step_count
         if step_digest(step.salt, step.operations, operation.rest) != row.rest or is_last == any(operation.rest):
             raise Refused(Reason.BAD_APPROVAL, "this is not the request's next step")
-        for each in decode_drafted(step.operations, place, MAX_STEP_BYTES):
+        for each in decode_drafted(step.operations, block, MAX_STEP_BYTES):
             if isinstance(each, PostDraft):
-                decode_drafted(each.operations, place)
-                require_deadline(each.expires_ms, place)  # Or its signatures could last for twice the limit.
+                decode_drafted(each.operations, block)
+                require_deadline(each.expires_ms, block)  # Or its signatures could last for twice the limit.
         for converting in converting_assets(books):
             if _names_asset(books, step, converting):
-                raise register_closed(books, place, converting)
+                raise register_closed(books, block, converting)
         if operation.unique:
             _claim_salt(books, operation, number)
         size = _STEP_BYTES + sum(map(len, step.operations))
@@ -266,8 +266,8 @@ class DecideApprovalRule(_SignedByOneKey):
     refuses     unknown_approval, approval_ended, bad_approval
     """
 
-    def execute(self, books: Books, operation: DecideApproval, place: BlockContext) -> None:
-        row = _require_open(books, operation, place.time_ms)
+    def execute(self, books: Books, operation: DecideApproval, block: BlockContext) -> None:
+        row = _require_open(books, operation, block.time_ms)
         keys = _signing_keys(books, operation.by)
         steps = StepSet.decode(operation.steps)
         pending = row.pending_steps
@@ -277,7 +277,7 @@ class DecideApprovalRule(_SignedByOneKey):
             raise Refused(Reason.BAD_APPROVAL, "these are not the pending steps")
         if not operation.approve:
             row = replace(row, rejected_by=keys[0], reason=operation.reason)
-            _finish_steps(books, place, row, steps or pending, "rejected")
+            _finish_steps(books, block, row, steps or pending, "rejected")
         elif operation.reason:
             raise Refused(Reason.BAD_APPROVAL, "only a rejection has a reason")
         else:
@@ -296,16 +296,16 @@ class ExecuteApprovedRule(_SignedByOneKey):
     refuses     (unknown_approval), (approval_ended), (bad_approval), (not_approved)
     """
 
-    def execute(self, books: Books, operation: ExecuteApproved, place: BlockContext) -> None:
-        row = _require_open(books, operation, place.time_ms)
+    def execute(self, books: Books, operation: ExecuteApproved, block: BlockContext) -> None:
+        row = _require_open(books, operation, block.time_ms)
         step = StepSet.of(operation.step)
         if books.signed:  # A view that tries operations has no transaction.
             _require_approved(books, operation, books.signed.transaction.operations)
         executed = row.executed_steps | step
-        _finish_steps(books, place, replace(row, executed=executed.encode()), step, "executed")
+        _finish_steps(books, block, replace(row, executed=executed.encode()), step, "executed")
 
 
-def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_approval(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends a request at its deadline, then deletes its steps in pages, and later the request."""
     row = books.row(ApprovalRow, ApprovalRow.key(reference))
     assert row is not None, "a request outlives its task"
@@ -313,18 +313,18 @@ def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
     kept = islice(books.rows(ExecutedUniqueStep, ExecutedUniqueStep.prefix(reference)), _DELETED_PER_TASK)
     salts = [] if row.size_bytes else [ExecutedUniqueStep.salt_in(key) for key, _ in kept]
     if not row.ending:
-        _finish_steps(books, place, row, row.pending_steps, "expired")
+        _finish_steps(books, block, row, row.pending_steps, "expired")
     elif steps or salts:
         for key, step in steps:
             _delete_step(books, row, key, step)
         for salt in salts:
             books.put(ExecutedUniqueStep, ExecutedUniqueStep.key(reference, salt), None)
             books.put(UniqueStep, UniqueStep.key(row.terms.by, salt), None)
-        schedule(books, place.time_ms + 1, DueKind.APPROVAL_EXPIRY, reference)
+        schedule(books, block.time_ms + 1, DueKind.APPROVAL_EXPIRY, reference)
     elif row.size_bytes:
         _charge(books, row.party, -row.size_bytes)
         books.put(ApprovalRow, ApprovalRow.key(reference), replace(row, size_bytes=0))
-        schedule(books, max(row.terms.expires_ms + KEPT_MS, place.time_ms + 1), DueKind.APPROVAL_EXPIRY, reference)
+        schedule(books, max(row.terms.expires_ms + KEPT_MS, block.time_ms + 1), DueKind.APPROVAL_EXPIRY, reference)
     else:
         books.put(ApprovalRow, ApprovalRow.key(reference), None)
         if row.is_complete:
@@ -354,14 +354,14 @@ def _delete_step(books: Books, row: ApprovalRow, key: bytes, step: ApprovalStep)
             books.put(UniqueStep, salt_key, None)
 
 
-def void_step(books: Books, place: BlockContext, change: Change, key: bytes, step: ApprovalStep) -> None:
+def void_step(books: Books, block: BlockContext, change: Change, key: bytes, step: ApprovalStep) -> None:
     """Reject a pending step that names a reorganised asset: it was prepared for the old units."""
     request, number = ApprovalStep.split_key(key)
     row = books.row(ApprovalRow, ApprovalRow.key(request))
     if row and number in row.pending_steps and _names_asset(books, step, change.asset):
         row = replace(row, rejected_by=b"", reason=f"void after the {change.title}")
         voided = StepSet.of(number) if row.is_complete else row.pending_steps
-        _finish_steps(books, place, row, voided, "rejected")
+        _finish_steps(books, block, row, voided, "rejected")
 
 
 def assets_of(books: Books, key: bytes, step: ApprovalStep) -> Iterator[bytes]:
@@ -432,7 +432,7 @@ def _require_approved(books: Books, operation: ExecuteApproved, transaction: Seq
         raise Refused(Reason.APPROVAL_ENDED, "the step is not pending")
 
 
-def _finish_steps(books: Books, place: BlockContext, row: ApprovalRow, steps: StepSet, ending: str) -> None:
+def _finish_steps(books: Books, block: BlockContext, row: ApprovalRow, steps: StepSet, ending: str) -> None:
     """Remove steps from the pending ones. The request ends with its last pending step."""
     terms = row.terms
     pending = row.pending_steps - steps
@@ -440,7 +440,7 @@ def _finish_steps(books: Books, place: BlockContext, row: ApprovalRow, steps: St
     books.put(ApprovalRow, ApprovalRow.key(terms.id), row)
     if not pending:
         unschedule(books, terms.expires_ms + 1, DueKind.APPROVAL_EXPIRY, terms.id)
-        schedule(books, place.time_ms + 1, DueKind.APPROVAL_EXPIRY, terms.id)
+        schedule(books, block.time_ms + 1, DueKind.APPROVAL_EXPIRY, terms.id)
         if not row.is_complete:  # Nothing can have been executed, so the salt is free again.
             books.put(AccountApproval, AccountApproval.key(terms.by, terms.salt), None)
 

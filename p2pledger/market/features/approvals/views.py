@@ -40,12 +40,12 @@ def approvals(read: Reading, fields: Fields) -> ApprovalList:
     """The approval requests of a party's accounts, with those that ended lately."""
     accounts, after = read.accounts_for("the approval requests of", fields.binary("party", 32)), cursor_of(fields)
     page = page_of(requests_of(read, accounts, after), lambda line: line.by + bytes.fromhex(line.salt), after)
-    return ApprovalList(read.place.time_ms, *page)
+    return ApprovalList(read.block.time_ms, *page)
 
 
 def approval_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the requests that wait for approval or execution, and those that expired or a colleague rejected."""
-    now_ms = read.place.time_ms
+    now_ms = read.block.time_ms
     for line in requests_of(read, accounts):
         note = f' "{escape_invisible(line.note)}"' if line.note else ""
         if line.status in ("waiting", "approved"):

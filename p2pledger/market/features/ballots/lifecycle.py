@@ -82,14 +82,14 @@ def call(books: Books, row: VoteRow, decimals: Iterable[int]) -> None:
         schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
 
 
-def withdraw(books: Books, place: BlockContext, identifier: bytes, row: VoteRow) -> None:
+def withdraw(books: Books, block: BlockContext, identifier: bytes, row: VoteRow) -> None:
     """Withdraw a holders' vote whose record date has not ended."""
     for asset in row.terms.assets:
         record = identifier[:STEM] + asset
         books.put(ActionRow, ActionRow.key(record), None)
         books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), record), None)
         unschedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
-    _end(books, identifier, replace(row, status=VoteStatus.WITHDRAWN, ended_ms=place.time_ms))
+    _end(books, identifier, replace(row, status=VoteStatus.WITHDRAWN, ended_ms=block.time_ms))
 
 
 def _end(books: Books, identifier: bytes, row: VoteRow) -> None:
@@ -98,11 +98,11 @@ def _end(books: Books, identifier: bytes, row: VoteRow) -> None:
         books.put(PendingVote, PendingVote.key(asset[:INSTRUMENT], identifier), None)
 
 
-def _page(place: BlockContext) -> int:
-    return min(_PAGE, place.spec.parameters.due_per_block)
+def _page(block: BlockContext) -> int:
+    return min(_PAGE, block.spec.parameters.due_per_block)
 
 
-def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
+def count_voters(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: counts the next voters among the recorded holders of one class. The cost is their number."""
     record, stem, asset = books.row(ActionRow, ActionRow.key(reference)), reference[:STEM], reference[STEM:]
     if record is None:  # ``_resume_counts`` has scheduled a count that was not waiting.
@@ -110,14 +110,14 @@ def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
     vote_key, row = next(books.rows(VoteRow, VoteRow.prefix(stem)))
     identifier, at = vote_key[1:33], class_index(row.terms, asset)
     assert at is not None, "a record belongs to no class of its vote"
-    named, ratio, is_weighted = row.terms.assets[at], Fraction(1), place.has(Gate.LIMITS_SPAN_REGISTERS)
+    named, ratio, is_weighted = row.terms.assets[at], Fraction(1), block.has(Gate.LIMITS_SPAN_REGISTERS)
     if is_weighted and asset != named:
         first = books.row(ActionRow, ActionRow.key(stem + named))
         if first is not None and first.status is ActionStatus.ANNOUNCED:
             return 1  # An earlier split of the named asset may be unfinished. The end of its count resumes this one.
         ratio = split_factor(books, named, row.record_ms) / split_factor(books, asset, row.record_ms)
     after = Entitled.key(reference, record.paid_to) if record.paid_to else None
-    page = list(islice(books.rows(Entitled, Entitled.prefix(reference), after), _page(place)))
+    page = list(islice(books.rows(Entitled, Entitled.prefix(reference), after), _page(block)))
     issuer, shares = holder_of(books, row.terms.by), 0
     for key, entitled in page:
         voter = Voter(key[33:65], entitled.customer)
@@ -135,27 +135,27 @@ def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
         eligible = min(tally.eligible + shares * row.terms.weight(at), U64_MAX)
         assets = tuple(sorted({*tally.assets, asset}))
         books.put(Tally, tally_key(identifier, at), replace(tally, assets=assets, eligible=eligible))
-    if len(page) == _page(place):
+    if len(page) == _page(block):
         put_action(books, reference, replace(record, paid_to=page[-1][0][33:]))
-        schedule(books, place.time_ms, DueKind.COUNT_VOTERS, reference)
+        schedule(books, block.time_ms, DueKind.COUNT_VOTERS, reference)
         return len(page)
     books.put(ActionRow, ActionRow.key(reference), None)
     books.put(VoteRecord, VoteRecord.key(asset, reference), None)
     if not any(books.rows(ActionRow, ActionRow.prefix(stem))):
-        _open(books, place, identifier, row)
+        _open(books, block, identifier, row)
     elif is_weighted and asset == named:
-        _resume_counts(books, place, stem + named[:INSTRUMENT])
+        _resume_counts(books, block, stem + named[:INSTRUMENT])
     return len(page)
 
 
-def _resume_counts(books: Books, place: BlockContext, start: bytes) -> None:
+def _resume_counts(books: Books, block: BlockContext, start: bytes) -> None:
     """Schedule the count of voters for each complete list of holders whose identifier begins with ``start``."""
     for key, record in list(books.rows(ActionRow, ActionRow.prefix(start))):
         if record.status is ActionStatus.RECORDED:
-            schedule(books, place.time_ms, DueKind.COUNT_VOTERS, key[1:33])
+            schedule(books, block.time_ms, DueKind.COUNT_VOTERS, key[1:33])
 
 
-def _open(books: Books, place: BlockContext, identifier: bytes, row: VoteRow) -> None:
+def _open(books: Books, block: BlockContext, identifier: bytes, row: VoteRow) -> None:
     """Open a vote, or void it if its votes overflow.
 
     A late opening postpones the close, so that a backlog, outage or stop does not cost the holders their vote.
@@ -163,12 +163,12 @@ def _open(books: Books, place: BlockContext, identifier: bytes, row: VoteRow) ->
     if all(fits(tally.eligible, row.terms.multiplier) for tally in tallies_of(books, identifier)):
         was_stopped = is_hit(books, row.record_ms) and row.record_ms < resumed_ms(books)
         voting_ms = min(DAY_MS, row.closes_ms - row.record_ms) if was_stopped else MIN_VOTING_MS
-        closes_ms = max(row.closes_ms, place.time_ms + voting_ms)
+        closes_ms = max(row.closes_ms, block.time_ms + voting_ms)
         books.put(VoteRow, VoteRow.key(identifier), replace(row, status=VoteStatus.OPEN, closes_ms=closes_ms))
         schedule(books, closes_ms + 1, DueKind.CLOSE_VOTE, identifier)
     else:
         _end(books, identifier, replace(row, status=VoteStatus.VOID))
-        schedule(books, place.time_ms, DueKind.CLOSE_VOTE, identifier)
+        schedule(books, block.time_ms, DueKind.CLOSE_VOTE, identifier)
 
 
 def _delete(books: Books, identifier: bytes, kinds: Iterable[type[PartRow]], limit: int) -> int:
@@ -181,18 +181,18 @@ def _delete(books: Books, identifier: bytes, kinds: Iterable[type[PartRow]], lim
     return count
 
 
-def close_vote(books: Books, place: BlockContext, reference: bytes) -> int:
+def close_vote(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: closes a vote, and deletes a page of its voters and proxies. The cost is their number."""
     row = require_vote(books, reference)
-    count = _delete(books, reference, (Entitled, VotesFor, Proxy), _page(place))
-    if count == _page(place):
-        schedule(books, place.time_ms, DueKind.CLOSE_VOTE, reference)
+    count = _delete(books, reference, (Entitled, VotesFor, Proxy), _page(block))
+    if count == _page(block):
+        schedule(books, block.time_ms, DueKind.CLOSE_VOTE, reference)
     status = VoteStatus.CLOSED if row.status is VoteStatus.OPEN else row.status
-    _end(books, reference, replace(row, status=status, ended_ms=0 if count == _page(place) else place.time_ms))
+    _end(books, reference, replace(row, status=status, ended_ms=0 if count == _page(block) else block.time_ms))
     return count
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: VoteRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: VoteRow) -> int:
     identifier = key[1:33]
     if (count := _delete(books, identifier, (Ballot,), _PAGE)) == _PAGE:
         return count
@@ -200,7 +200,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: VoteRow) -> int:
         books.put(Tally, tally_key(identifier, at), None)
         books.put(VoteOf, VoteOf.key(asset[:INSTRUMENT], identifier), None)
     books.put(VoteRow, key, None)
-    remember(books, place, identifier)
+    remember(books, block, identifier)
     return count + 1 + 2 * len(row.terms.assets)
 
 

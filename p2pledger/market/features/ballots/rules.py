@@ -76,19 +76,19 @@ class CallVoteRule:
                 raise Refused(Reason.UNKNOWN_REGISTER)
             yield register.depository
 
-    def execute(self, books: Books, operation: CallVote, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CallVote, block: BlockContext) -> None:
         for asset in operation.assets:
-            permissions.require(books, place, operation.by, operation.code, asset=asset)
+            permissions.require(books, block, operation.by, operation.code, asset=asset)
             if not same_party(books, operation.by, require_asset(books, asset).issuer):
                 raise Refused(Reason.NOT_PERMITTED, "only the issuer calls a vote of its holders")
         if any(books.rows(VoteRow, VoteRow.prefix(operation.id[:STEM]))):
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, operation.id)
         record_ms = require_calendar(books, operation.calendar).time_ms(operation.record_day + 1, 0)
-        _require(record_ms > place.time_ms, "the record date has ended")
+        _require(record_ms > block.time_ms, "the record date has ended")
         is_long_enough = operation.closes_ms >= record_ms + lifecycle.MIN_VOTING_MS
         _require(is_long_enough, "it closes less than an hour after the record date")
-        _require(operation.closes_ms <= place.time_ms + MAX_NOTICE_MS, "it closes in more than 366 days")
+        _require(operation.closes_ms <= block.time_ms + MAX_NOTICE_MS, "it closes in more than 366 days")
         _require_question(operation)
         _require_classes(books, operation)
         decimals = [require_asset(books, asset).decimals for asset in operation.assets]
@@ -139,22 +139,22 @@ class WithdrawVoteRule:
     def must_sign(self, books: Books, operation: WithdrawVote) -> Iterator[bytes]:
         yield require_vote(books, operation.vote).terms.by
 
-    def execute(self, books: Books, operation: WithdrawVote, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: WithdrawVote, block: BlockContext) -> None:
         row = require_vote(books, operation.vote)
-        permissions.require(books, place, row.terms.by, operation.code)
+        permissions.require(books, block, row.terms.by, operation.code)
         if row.status is VoteStatus.WITHDRAWN:
             raise Refused(Reason.VOTE_NOT_OPEN, "it is withdrawn")
-        if place.time_ms >= row.record_ms:
+        if block.time_ms >= row.record_ms:
             raise Refused(Reason.NOT_PERMITTED, "a vote cannot be withdrawn after its record date")
-        lifecycle.withdraw(books, place, operation.vote, row)
+        lifecycle.withdraw(books, block, operation.vote, row)
 
 
-def _require_open(books: Books, place: BlockContext, operation: CastBallot | AppointProxy) -> tuple[CallVote, Voter]:
-    permissions.require(books, place, operation.by, operation.code)
+def _require_open(books: Books, block: BlockContext, operation: CastBallot | AppointProxy) -> tuple[CallVote, Voter]:
+    permissions.require(books, block, operation.by, operation.code)
     row = require_vote(books, operation.vote)
     if row.status is VoteStatus.CALLED:
         raise Refused(Reason.VOTE_NOT_OPEN, "it opens when the holders of the record date are recorded")
-    if row.status is not VoteStatus.OPEN or place.time_ms > row.closes_ms:
+    if row.status is not VoteStatus.OPEN or block.time_ms > row.closes_ms:
         status = VoteStatus.CLOSED if row.status is VoteStatus.OPEN else row.status
         raise Refused(Reason.VOTE_NOT_OPEN, f"it is {status.name.lower()}")
     holder = operation.holder or operation.by
@@ -208,8 +208,8 @@ class CastBallotRule:
     def must_sign(self, books: Books, operation: CastBallot) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CastBallot, place: BlockContext) -> None:
-        identifier, (terms, voter) = operation.vote, _require_open(books, place, operation)
+    def execute(self, books: Books, operation: CastBallot, block: BlockContext) -> None:
+        identifier, (terms, voter) = operation.vote, _require_open(books, block, operation)
         capacity, at = _capacity(books, identifier, operation.by, voter), class_index(terms, operation.asset)
         if at is None:
             raise Refused(Reason.NO_VOTES, f"{asset_text(operation.asset)} is no class of this vote")
@@ -232,7 +232,7 @@ class CastBallotRule:
         if operation.votes and not voter.customer and is_omnibus(books, voter.account):
             present = -(-sum(votes) // terms.multiplier)  # Its other customers gave no instruction.
         votes[-1] += present * terms.multiplier - sum(votes)
-        ballot = Ballot(voter.customer, operation.by, capacity, place.time_ms, available, present, tuple(votes))
+        ballot = Ballot(voter.customer, operation.by, capacity, block.time_ms, available, present, tuple(votes))
         _put_ballot(books, identifier, voter, at, ballot)
 
 
@@ -268,8 +268,8 @@ class AppointProxyRule:
     def must_sign(self, books: Books, operation: AppointProxy) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: AppointProxy, place: BlockContext) -> None:
-        identifier, (_, voter) = operation.vote, _require_open(books, place, operation)
+    def execute(self, books: Books, operation: AppointProxy, block: BlockContext) -> None:
+        identifier, (_, voter) = operation.vote, _require_open(books, block, operation)
         if not _acts_for(books, operation.by, customer_of(books, voter.holder) or voter.holder):
             raise Refused(Reason.NOT_PERMITTED, "only the holder appoints its proxy")
         if not any(shares_of(books, identifier, tally, voter) for tally in tallies_of(books, identifier)):

@@ -66,9 +66,9 @@ def _vote_named(read: Reading, fields: Fields) -> VoteRow:
 
 def _status(read: Reading, row: VoteRow) -> str:
     """Return a vote's status. It is closed at the deadline, even if a backlog delays the task that closes it."""
-    if row.status is VoteStatus.CALLED and read.place.time_ms >= row.record_ms:
+    if row.status is VoteStatus.CALLED and read.block.time_ms >= row.record_ms:
         return "recording"
-    if row.status is VoteStatus.OPEN and read.place.time_ms > row.closes_ms:
+    if row.status is VoteStatus.OPEN and read.block.time_ms > row.closes_ms:
         return "closed"
     return row.status.name.lower()
 

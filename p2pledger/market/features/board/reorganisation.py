@@ -11,7 +11,7 @@ from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 
 
-def _cancel(books: Books, place: BlockContext, change: Change, key: bytes, row: PostingRow) -> None:
+def _cancel(books: Books, block: BlockContext, change: Change, key: bytes, row: PostingRow) -> None:
     if row.security == change.asset and not row.is_firm:
         delete_posting(books, key[1:33])
 

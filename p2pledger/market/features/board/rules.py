@@ -63,7 +63,7 @@ def _require_posting(books: Books, identifier: bytes) -> PostingRow:
 
 
 def _new_row(
-    books: Books, place: BlockContext, posting: Posting, what: PostingKind, addressees: tuple[bytes, ...], price: int
+    books: Books, block: BlockContext, posting: Posting, what: PostingKind, addressees: tuple[bytes, ...], price: int
 ) -> PostingRow:
     """Validate the terms that all postings have."""
     if posting_of(books, posting.id) is not None:
@@ -73,9 +73,9 @@ def _new_row(
         raise Refused(Reason.BAD_POSTING, "the asset to trade is not a security")
     if require_asset(books, posting.money).kind is not AssetKind.MONEY:
         raise Refused(Reason.BAD_POSTING, "the asset that pays is not money")
-    if posting.expires_ms < place.time_ms:
+    if posting.expires_ms < block.time_ms:
         raise Refused(Reason.WRONG_TIME, "the expiry has passed")
-    if posting.expires_ms > place.time_ms + MAX_LIFETIME_DAYS * DAY_MS:
+    if posting.expires_ms > block.time_ms + MAX_LIFETIME_DAYS * DAY_MS:
         raise Refused(Reason.WRONG_TIME, f"a posting expires within {MAX_LIFETIME_DAYS} days")
     for account in addressees:
         require_account(books, account)
@@ -83,11 +83,11 @@ def _new_row(
             raise Refused(Reason.SELF_TRADE)
     require_unexpelled(books, addressees)
     terms = posting.side, posting.security, posting.quantity, price, posting.money
-    return PostingRow(what, posting.by, addressees, *terms, place.time_ms, posting.expires_ms)
+    return PostingRow(what, posting.by, addressees, *terms, block.time_ms, posting.expires_ms)
 
 
-def _require_permission(books: Books, place: BlockContext, operation: Posting | AcceptQuote) -> None:
-    permissions.require(books, place, operation.by, operation.code, asset=operation.security, amount=operation.quantity)
+def _require_permission(books: Books, block: BlockContext, operation: Posting | AcceptQuote) -> None:
+    permissions.require(books, block, operation.by, operation.code, asset=operation.security, amount=operation.quantity)
 
 
 def _addressee(books: Books, row: PostingRow, account: bytes) -> bytes:
@@ -101,9 +101,9 @@ def _addressee(books: Books, row: PostingRow, account: bytes) -> bytes:
     raise Refused(Reason.NOT_ADDRESSED)
 
 
-def _end(books: Books, place: BlockContext, identifier: bytes, row: PostingRow, operation: int) -> None:
+def _end(books: Books, block: BlockContext, identifier: bytes, row: PostingRow, operation: int) -> None:
     if row.is_firm:
-        end_offer(books, place, identifier, require_offer(books, identifier), operation)
+        end_offer(books, block, identifier, require_offer(books, identifier), operation)
     else:
         delete_posting(books, identifier)
 
@@ -123,9 +123,9 @@ class PostIndicationRule(_SignedBy):
     refuses     not_permitted, identifier_used, zero_amount, unknown_asset, bad_posting, wrong_time
     """
 
-    def execute(self, books: Books, operation: PostIndication, place: BlockContext) -> None:
-        _require_permission(books, place, operation)
-        add_posting(books, operation.id, _new_row(books, place, operation, PostingKind.INDICATION, (), operation.price))
+    def execute(self, books: Books, operation: PostIndication, block: BlockContext) -> None:
+        _require_permission(books, block, operation)
+        add_posting(books, operation.id, _new_row(books, block, operation, PostingKind.INDICATION, (), operation.price))
 
 
 class RequestQuotesRule(_SignedBy):
@@ -139,9 +139,9 @@ class RequestQuotesRule(_SignedBy):
                 self_trade, expelled
     """
 
-    def execute(self, books: Books, operation: RequestQuotes, place: BlockContext) -> None:
-        _require_permission(books, place, operation)
-        add_posting(books, operation.id, _new_row(books, place, operation, PostingKind.REQUEST, operation.dealers, 0))
+    def execute(self, books: Books, operation: RequestQuotes, block: BlockContext) -> None:
+        _require_permission(books, block, operation)
+        add_posting(books, operation.id, _new_row(books, block, operation, PostingKind.REQUEST, operation.dealers, 0))
 
 
 class SendQuoteRule(_SignedBy):
@@ -159,16 +159,16 @@ class SendQuoteRule(_SignedBy):
                 insufficient_free, the guards
     """
 
-    def execute(self, books: Books, operation: SendQuote, place: BlockContext) -> None:
-        _require_permission(books, place, operation)
+    def execute(self, books: Books, operation: SendQuote, block: BlockContext) -> None:
+        _require_permission(books, block, operation)
         answered = _require_posting(books, operation.answers)
         dealer = _addressee(books, answered, operation.by) if answered.addressees else party_of(books, operation.by)
         if dealer is None:
             raise Refused(Reason.UNKNOWN_PARTY, "only registered parties answer postings to everybody")
-        if place.time_ms > answered.expires_ms:
+        if block.time_ms > answered.expires_ms:
             raise Refused(Reason.LATE, "expiry of the posting")
         what = PostingKind.COUNTER_OFFER if answered.is_firm else PostingKind.QUOTE
-        row = _new_row(books, place, operation, what, (answered.by,), operation.price)
+        row = _new_row(books, block, operation, what, (answered.by,), operation.price)
         if (row.security, row.money) != (answered.security, answered.money):
             raise Refused(Reason.BAD_POSTING, "the answered posting has another security or money")
         if row.side is answered.side:
@@ -185,17 +185,17 @@ class SendQuoteRule(_SignedBy):
             raise Refused(Reason.BAD_POSTING, f"the value is exact only for multiples of {amount_text(lot, decimals)}")
 
         origin, dealer = (answered.origin, answered.dealer) if answered.is_firm else (operation.answers, dealer)
-        self._make_room(books, place, operation, origin, dealer)
-        place_offer(books, place, offer, operation.id, is_quote=True)
+        self._make_room(books, block, operation, origin, dealer)
+        place_offer(books, block, offer, operation.id, is_quote=True)
         add_posting(books, operation.id, replace(row, lot=lot, origin=origin, dealer=dealer))
 
-    def _make_room(self, books: Books, place: BlockContext, operation: SendQuote, origin: bytes, dealer: bytes) -> None:
+    def _make_room(self, books: Books, block: BlockContext, operation: SendQuote, origin: bytes, dealer: bytes) -> None:
         """End a dealer's open quote on a posting. For a new dealer, refuse if the posting has too many negotiations."""
         if (negotiation := books.row(Negotiation, Negotiation.key(origin, dealer))) is not None:
             previous = listed_posting(books, negotiation.quote)
             if operation.by not in (previous.by, *previous.addressees):  # Other keys may control that account.
                 raise Refused(Reason.TOO_MANY_QUOTES, "another account of this party is negotiating")
-            _end(books, place, negotiation.quote, previous, operation.code)
+            _end(books, block, negotiation.quote, previous, operation.code)
         elif next(islice(books.rows(Negotiation, Negotiation.prefix(origin)), MAX_DEALERS - 1, None), None):
             raise Refused(Reason.TOO_MANY_QUOTES, f"{MAX_DEALERS} other parties are negotiating")
 
@@ -212,8 +212,8 @@ class AcceptQuoteRule(_SignedBy):
                 insufficient_encumbered, insufficient_free, the guards
     """
 
-    def execute(self, books: Books, operation: AcceptQuote, place: BlockContext) -> None:
-        _require_permission(books, place, operation)
+    def execute(self, books: Books, operation: AcceptQuote, block: BlockContext) -> None:
+        _require_permission(books, block, operation)
         row = _require_posting(books, operation.quote)
         if not row.is_firm:
             raise Refused(Reason.BAD_POSTING, "only a quote can be accepted: answer this with a quote")
@@ -226,7 +226,7 @@ class AcceptQuoteRule(_SignedBy):
             raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"the quote has {amount_text(left, decimals)} left")
         if operation.quantity % row.lot:
             raise Refused(Reason.BAD_POSTING, f"the quote trades in multiples of {amount_text(row.lot, decimals)}")
-        TakeOfferRule().execute(books, TakeOffer(operation.quote, operation.by, operation.quantity // row.lot), place)
+        TakeOfferRule().execute(books, TakeOffer(operation.quote, operation.by, operation.quantity // row.lot), block)
 
 
 class DeclinePostingRule(_SignedBy):
@@ -239,11 +239,11 @@ class DeclinePostingRule(_SignedBy):
     refuses     not_permitted, unknown_posting, not_addressed
     """
 
-    def execute(self, books: Books, operation: DeclinePosting, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: DeclinePosting, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         row = _require_posting(books, operation.posting)
         addressee = _addressee(books, row, operation.by)
-        _end(books, place, operation.posting, row, operation.code)
+        _end(books, block, operation.posting, row, operation.code)
         if others := tuple(each for each in row.addressees if each != addressee):
             add_posting(books, operation.posting, replace(row, addressees=others))
 
@@ -258,15 +258,15 @@ class WithdrawPostingRule(_SignedBy):
     refuses     not_permitted, unknown_posting
     """
 
-    def execute(self, books: Books, operation: WithdrawPosting, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: WithdrawPosting, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         row = _require_posting(books, operation.posting)
         if operation.by != row.by:
             raise Refused(Reason.NOT_PERMITTED, "only its author withdraws a posting")
-        _end(books, place, operation.posting, row, operation.code)
+        _end(books, block, operation.posting, row, operation.code)
 
 
-def expire_posting(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_posting(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: deletes an expired indication or request."""
     row = posting_of(books, reference)
     if row is None:

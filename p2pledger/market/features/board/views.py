@@ -48,7 +48,7 @@ def negotiations(read: Reading, fields: Fields) -> Postings:
 
 def _is_outdated(read: Reading, row: PostingRow) -> bool:
     """Return whether a posting is a quote to buy from before an ex-date, which nobody can accept."""
-    return row.is_firm and row.side is Side.BUY and is_old_price(read.books, read.place, row.security, row.posted_ms)
+    return row.is_firm and row.side is Side.BUY and is_old_price(read.books, read.block, row.security, row.posted_ms)
 
 
 def _current_postings(read: Reading, accounts: set[bytes], after: bytes = b"") -> Iterator[bytes]:
@@ -106,7 +106,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 def _tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for identifier in _current_postings(read, accounts):
         row = listed_posting(read.books, identifier)
-        if row.expires_ms < read.place.time_ms:
+        if row.expires_ms < read.block.time_ms:
             continue
         line = line_of(read, identifier, row)
         terms = f"{line.side} {line.quantity} {read.labels.asset(row.security)}"

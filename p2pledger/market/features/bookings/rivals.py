@@ -88,7 +88,7 @@ class Rivals:
         """Yield the warnings for the firm that is asked to sign these operations."""
         read = self._read
         is_correction = any(isinstance(each, Cancel | Settle) for each in operations)
-        for deal in deals_in(read.known, operations, read.place.rules_version):
+        for deal in deals_in(read.known, operations, read.block.rules_version):
             if (other := deal.other_firm(self._firm)) is None or self._is_entered(deal):
                 continue
             corrected = deal.trade.reference if deal.trade and is_correction else None
@@ -118,8 +118,8 @@ class Rivals:
     def _refusal(self, deal: Deal, other: bytes) -> str:
         """Return why one of the firms could not post a deal. A file does not say which of them wrote it."""
         try:
-            require_new(self._read.books, self._read.place, deal, self._firm, other)
-            require_new(self._read.books, self._read.place, deal, other, self._firm)
+            require_new(self._read.books, self._read.block, deal, self._firm, other)
+            require_new(self._read.books, self._read.block, deal, other, self._firm)
         except Refused as refused:
             return refused.rule
         return ""
@@ -135,7 +135,7 @@ class Rivals:
 
     def _equal_repos(self, repo: OpenRepo) -> Iterator[bytes]:
         packages: dict[bytes, list[RepoRow]] = {}
-        today = self._read.place.time_ms // DAY_MS
+        today = self._read.block.time_ms // DAY_MS
         terms = repo.kind, repo.seller, repo.asset, repo.rate, repo.end_day, repo.income
         for row in repos_under(self._read.books, agreement_id(repo.seller, repo.buyer, repo.money)):
             is_same_start = row.start_day == repo.start_day if repo.start_day else abs(row.start_day - today) <= 1
@@ -149,7 +149,7 @@ class Rivals:
         read = self._read
         if self._contracts is None:
             rows = islice(read.indexed(OPEN_CONTRACTS, set(read.accounts(self._firm))), MAX_SCANNED)
-            deals = deals_in(read.books, [row.terms for _, row in rows], read.place.rules_version)
+            deals = deals_in(read.books, [row.terms for _, row in rows], read.block.rules_version)
             self._contracts = {}
             for each in deals:
                 self._contracts.setdefault(each.terms, []).append(each.id)

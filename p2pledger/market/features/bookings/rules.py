@@ -114,26 +114,26 @@ def _lacks_side(books: Books, identifier: bytes, trade: InstructionRow, firm: by
 
 
 def _require_no_side(
-    books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes, *, is_separate: bool
+    books: Books, block: BlockContext, deal: Deal, firm: bytes, other: bytes, *, is_separate: bool
 ) -> None:
     """Refuse a trade that its firm has entered as a side, or for which a side of the other firm is waiting."""
     if (trade := deal.trade) is None:
         return
     account = trade.by if deal.firms[0] == firm else trade.counterparty
     for sender in sorted({firm, account}):
-        for identifier in _sides_with_reference(books, place, trade, sender, is_separate=is_separate):
+        for identifier in _sides_with_reference(books, block, trade, sender, is_separate=is_separate):
             own = books.row(InstructionRow, identifier)
             if own and own.trade_day == trade.trade_day and holder_of(books, own.counterparty) == other:
                 if own.is_open or is_live(books, *principal_of(books, identifier)):
                     raise Refused(Reason.ALREADY_BOOKED, f"its poster has entered it as side {identifier.hex()[:16]}")
     if not is_separate:
         _require_no_counterpart(books, deal, firm, other, deal.tolerance)
-        if place.has(Gate.PLACE_OF_TRADE):
+        if block.has(Gate.PLACE_OF_TRADE):
             _require_no_side_beside_venue(books, trade, other, deal.tolerance)
 
 
 def _sides_with_reference(
-    books: Books, place: BlockContext, trade: Instruct, sender: bytes, *, is_separate: bool
+    books: Books, block: BlockContext, trade: Instruct, sender: bytes, *, is_separate: bool
 ) -> Iterator[bytes]:
     """Yield the identifiers that a sender's side of a trade may have.
 
@@ -143,7 +143,7 @@ def _sides_with_reference(
     salt = own_reference_salt(text) if text.isascii() else message_salt(text.encode().upper().decode())
     yield object_id(trade.code, sender, salt)
     subject = own_reference_subject(sender, trade.trade_day, text)
-    for prefix in () if is_separate else side_prefixes(books, place, sender, trade.trade_day, text):
+    for prefix in () if is_separate else side_prefixes(books, block, sender, trade.trade_day, text):
         for key, row in islice(books.rows(InstructionRow, prefix), 2):
             if subject in side_subjects(row) and row.leg_count <= MAX_CORRECTED_LEGS:
                 agreed = first_legs(books, key, row)
@@ -183,9 +183,9 @@ def _with_equal_cash(books: Books, deal: Deal, firm: bytes) -> Iterator[Unpaired
             yield row
 
 
-def _require_unbooked(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
+def _require_unbooked(books: Books, block: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
     """Refuse a deal whose terms the other firm has booked."""
-    latest_today = place.time_ms // DAY_MS + 1  # Somewhere it is tomorrow already.
+    latest_today = block.time_ms // DAY_MS + 1  # Somewhere it is tomorrow already.
     for count, row in enumerate(_with_equal_cash(books, deal, other)):
         if count == MAX_COMPARED:
             raise Refused(Reason.ALREADY_BOOKED, "there are too many bookings to compare")
@@ -195,7 +195,7 @@ def _require_unbooked(books: Books, place: BlockContext, deal: Deal, firm: bytes
         if row.deal != deal.id and is_equal and is_in_force(books, row):  # One identifier enters only once.
             where = f"in draft {row.draft.hex()[:16]}" if row.draft else f"entered as {row.deal.hex()[:16]}"
             raise Refused(Reason.ALREADY_BOOKED, f"it is {where}")
-    for count, prefix in enumerate(listed_equals(books, place, deal, other)):
+    for count, prefix in enumerate(listed_equals(books, block, deal, other)):
         if count == MAX_COMPARED:
             raise Refused(Reason.ALREADY_BOOKED, "there are too many bookings to compare")
         entered = next(books.rows(InstructionRow, prefix), None)
@@ -203,31 +203,31 @@ def _require_unbooked(books: Books, place: BlockContext, deal: Deal, firm: bytes
             raise Refused(Reason.ALREADY_BOOKED, f"an import has listed it as {prefix.hex()}")
 
 
-def require_new(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
+def require_new(books: Books, block: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
     """Refuse a deal that ``firm`` could not post without declaring it separate. Nothing is written."""
-    _require_unbooked(books, place, deal, firm, other)
-    _require_no_side(books, place, deal, firm, other, is_separate=False)
+    _require_unbooked(books, block, deal, firm, other)
+    _require_no_side(books, block, deal, firm, other, is_separate=False)
 
 
-def require_executable(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> UnpairedBooking:
+def require_executable(books: Books, block: BlockContext, deal: Deal, firm: bytes, other: bytes) -> UnpairedBooking:
     """Return the booking of a deal that ``firm`` has posted, or refuse its execution. Nothing is written."""
     booking = _find(books, _booking_id(firm, deal))
     if booking is None:  # It was posted under earlier rules.
-        booking = _book(books, place, deal, firm, other, is_separate=False)
-    _require_no_side(books, place, deal, firm, other, is_separate=booking.is_separate)
+        booking = _book(books, block, deal, firm, other, is_separate=False)
+    _require_no_side(books, block, deal, firm, other, is_separate=booking.is_separate)
     if deal.firms[0] == other:  # It would match the side of another booking of the poster.
         _require_no_counterpart(books, deal, other, firm, 0)
     return booking
 
 
 def _book(
-    books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes, *, is_separate: bool
+    books: Books, block: BlockContext, deal: Deal, firm: bytes, other: bytes, *, is_separate: bool
 ) -> UnpairedBooking:
     """Check a new booking, and return its row for an entered deal, unwritten."""
     if not is_separate:
-        _require_unbooked(books, place, deal, firm, other)
+        _require_unbooked(books, block, deal, firm, other)
     reference = deal.trade.reference if deal.trade else ""
-    due_ms = place.time_ms + KEPT_MS
+    due_ms = block.time_ms + KEPT_MS
     return UnpairedBooking(
         firm, other, deal.id, reference, deal.subject, deal.terms, deal.cash, deal.start_day, b"", is_separate, due_ms
     )
@@ -236,26 +236,26 @@ def _book(
 class DraftBookings(DraftObserver):
     """Keeps the bookings of posted drafts. A draft that neither firm of a deal has posted books nothing."""
 
-    def on_post(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None:
-        for identifier, deal, other in self._deals(books, place, row):
-            booking = _book(books, place, deal, row.party, other, is_separate=is_separate)
-            _require_no_side(books, place, deal, row.party, other, is_separate=is_separate)
+    def on_post(self, books: Books, block: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None:
+        for identifier, deal, other in self._deals(books, block, row):
+            booking = _book(books, block, deal, row.party, other, is_separate=is_separate)
+            _require_no_side(books, block, deal, row.party, other, is_separate=is_separate)
             if (old := _find(books, identifier)) is None or old.draft:
                 _put(books, identifier, replace(booking, draft=draft, due_ms=row.expires_ms + 1))
 
-    def on_execute(self, books: Books, place: BlockContext, row: DraftRow) -> None:
-        for identifier, deal, other in self._deals(books, place, row):
-            booking = require_executable(books, place, deal, row.party, other)
-            _put(books, identifier, replace(booking, draft=b"", due_ms=place.time_ms + KEPT_MS))
+    def on_execute(self, books: Books, block: BlockContext, row: DraftRow) -> None:
+        for identifier, deal, other in self._deals(books, block, row):
+            booking = require_executable(books, block, deal, row.party, other)
+            _put(books, identifier, replace(booking, draft=b"", due_ms=block.time_ms + KEPT_MS))
 
-    def on_decline(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow) -> None:
-        for identifier, _, _ in self._deals(books, place, row):
+    def on_decline(self, books: Books, block: BlockContext, draft: bytes, row: DraftRow) -> None:
+        for identifier, _, _ in self._deals(books, block, row):
             if (booking := _find(books, identifier)) and booking.draft == draft:
                 _put(books, identifier, None)
 
-    def _deals(self, books: Books, place: BlockContext, row: DraftRow) -> Iterator[tuple[bytes, Deal, bytes]]:
-        if place.has(Gate.DEALS_BOOKED_ONCE):
-            for deal in deals_in(books, list(map(decode_operation, row.operations)), place.rules_version):
+    def _deals(self, books: Books, block: BlockContext, row: DraftRow) -> Iterator[tuple[bytes, Deal, bytes]]:
+        if block.has(Gate.DEALS_BOOKED_ONCE):
+            for deal in deals_in(books, list(map(decode_operation, row.operations)), block.rules_version):
                 if other := deal.other_firm(row.party):
                     yield _booking_id(row.party, deal), deal, other
 
@@ -273,20 +273,20 @@ class PairBookingRule:
     def must_sign(self, books: Books, operation: PairBooking) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: PairBooking, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: PairBooking, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         row = _find(books, operation.booking)
         if row is None or row.draft or row.other != holder_of(books, operation.by):
             raise Refused(Reason.UNKNOWN_BOOKING)
         _put(books, operation.booking, None)
 
 
-def forget_booking(books: Books, place: BlockContext, reference: bytes) -> int:
+def forget_booking(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: deletes an unpaired booking once its draft has expired, or its deal is too old to book again."""
     row = _find(books, reference)
     trade = books.row(InstructionRow, row.deal) if row and not row.draft else None
-    if row and trade and is_in_force(books, row) and place.time_ms <= trade.expires_ms:
-        _put(books, reference, replace(row, due_ms=min(trade.expires_ms + 1, place.time_ms + 2 * KEPT_MS)))
+    if row and trade and is_in_force(books, row) and block.time_ms <= trade.expires_ms:
+        _put(books, reference, replace(row, due_ms=min(trade.expires_ms + 1, block.time_ms + 2 * KEPT_MS)))
     else:
         _put(books, reference, None)
     return 1

@@ -28,7 +28,7 @@ from p2pledger.primitives.text.dates import day_text
 
 def signing_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the tasks of drafts, each with the terms of its first trade and its first warning."""
-    if not read.place.has(Gate.DEALS_BOOKED_ONCE):
+    if not read.block.has(Gate.DEALS_BOOKED_ONCE):
         yield from draft_tasks(read, accounts)
         return
     rivals_of = cache(partial(Rivals, read))
@@ -36,7 +36,7 @@ def signing_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         row = read.books.row(DraftRow, DraftRow.key(task.reference))
         assert row is not None
         operations = list(map(decode_operation, row.operations))
-        deals = list(deals_in(read.books, operations, read.place.rules_version))
+        deals = list(deals_in(read.books, operations, read.block.rules_version))
         terms = next((f" ({_describe(read, each.trade)})" for each in deals if each.trade), "")
         if obstacle := _obstacle(read, row, deals):
             poster = read.called(row.by)
@@ -69,7 +69,7 @@ def _obstacle(read: Reading, row: DraftRow, deals: Sequence[Deal]) -> str:
     try:
         for deal in deals:
             if other := deal.other_firm(row.party):
-                require_executable(read.books, read.place, deal, row.party, other)
+                require_executable(read.books, read.block, deal, row.party, other)
     except Refused as refused:
         return refused.rule
     return ""

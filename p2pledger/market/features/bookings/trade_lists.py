@@ -63,8 +63,8 @@ class ListBookedTradesRule:
     def must_sign(self, books: Books, operation: ListBookedTrades) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ListBookedTrades, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: ListBookedTrades, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         require_account(books, operation.other)
         terms = replace(operation, by=holder_of(books, operation.by), other=holder_of(books, operation.other))
         if terms.by == terms.other:
@@ -76,16 +76,16 @@ class ListBookedTradesRule:
         identifier = _firms_prefix(terms.by, terms.other) + terms.last_day.to_bytes(8)
         identifier += booking_digest(*terms.values())[:12]
         if books.row(TradeList, TradeList.key(identifier)) is None:
-            books.put(TradeList, TradeList.key(identifier), TradeList(terms, place.height))
-            last_ms = min(terms.last_day * DAY_MS, place.time_ms + _MAX_AHEAD_MS)
-            schedule(books, max(last_ms, place.time_ms) + KEPT_MS, DueKind.FORGET_TRADE_LIST, identifier)
+            books.put(TradeList, TradeList.key(identifier), TradeList(terms, block.height))
+            last_ms = min(terms.last_day * DAY_MS, block.time_ms + _MAX_AHEAD_MS)
+            schedule(books, max(last_ms, block.time_ms) + KEPT_MS, DueKind.FORGET_TRADE_LIST, identifier)
 
 
 def _firms_prefix(*firms: bytes) -> bytes:
     return booking_digest(*sorted(firms))[:12]
 
 
-def listed_equals(books: Books, place: BlockContext, deal: Deal, other: bytes) -> list[bytes]:
+def listed_equals(books: Books, block: BlockContext, deal: Deal, other: bytes) -> list[bytes]:
     """Return the prefixes of the further trades with a deal's terms that only ``other`` may have booked."""
     if deal.trade is None:
         return []
@@ -97,7 +97,7 @@ def listed_equals(books: Books, place: BlockContext, deal: Deal, other: bytes) -
         if count == MAX_LISTS:
             raise Refused(Reason.ALREADY_BOOKED, "there are too many bookings to compare")
         if count >= _LISTS_IN_BASE_COST:
-            charge(place, SEARCH_STEP_WORK)
+            charge(block, SEARCH_STEP_WORK)
         records = row.terms.prefixes
         if digest not in records or len(records) % LIST_RECORD.size:
             continue
@@ -108,7 +108,7 @@ def listed_equals(books: Books, place: BlockContext, deal: Deal, other: bytes) -
     return sorted(theirs - own)
 
 
-def forget_trade_list(books: Books, place: BlockContext, reference: bytes) -> int:
+def forget_trade_list(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: deletes a list of booked trades."""
     books.put(TradeList, TradeList.key(reference), None)
     return 1

@@ -86,7 +86,7 @@ def booking_warnings(read: Reading, fields: Fields) -> BookingWarnings:
     firm = holder_of(read.known, fields.binary("party", 32))
     read.accounts_for("the bookings of", firm)
     operations = list(operations_of(fields))
-    if not read.place.has(Gate.DEALS_BOOKED_ONCE):
+    if not read.block.has(Gate.DEALS_BOOKED_ONCE):
         return BookingWarnings(())
     return BookingWarnings(tuple(Rivals(read, firm).of_draft(operations)))
 
@@ -132,11 +132,11 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
 
 
 def _is_routine(read: Reading, firm: bytes, key: bytes, row: InstructionRow) -> bool:
-    if row.rule == ALLOCATED and read.place.has(Gate.PLACE_OF_TRADE):  # A row may be one of its allocations.
+    if row.rule == ALLOCATED and read.block.has(Gate.PLACE_OF_TRADE):  # A row may be one of its allocations.
         return False
     if row.own_reference:
         return row.by == firm and key == object_id(Instruct.code, firm, own_reference_salt(row.own_reference))
-    if read.place.has(Gate.DEALS_BOOKED_ONCE) and _is_unattributed(read.books, row):
+    if read.block.has(Gate.DEALS_BOOKED_ONCE) and _is_unattributed(read.books, row):
         return False
     return row.origin is Origin.PARTY and not row.is_unmatched
 

@@ -26,10 +26,10 @@ class FormerCalendar(PartRow):
     calendar: bytes
 
 
-def put_calendar(books: Books, place: BlockContext, row: CalendarRow) -> None:
+def put_calendar(books: Books, block: BlockContext, row: CalendarRow) -> None:
     """Write a calendar, and keep the previous one if this is its first change under version 5."""
     key = calendar_key(row.name)
-    if place.has(Gate.EVENTS_HAPPEN_ONCE) and books.row(FormerCalendar, FormerCalendar.key(key)) is None:
+    if block.has(Gate.EVENTS_HAPPEN_ONCE) and books.row(FormerCalendar, FormerCalendar.key(key)) is None:
         if (previous := books.read(Table.CALENDARS, key)) is not None:
             books.put(FormerCalendar, FormerCalendar.key(key), FormerCalendar(previous))
     books.put(CalendarRow, key, row)

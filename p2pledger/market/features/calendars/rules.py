@@ -51,8 +51,8 @@ class SetCalendarRule:
     def must_sign(self, books: Books, operation: SetCalendar) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetCalendar, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: SetCalendar, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         key = calendar_key(operation.name)
         present = books.row(CalendarRow, key)
         if present is not None and acting_for(books, present.owner) != operation.by:
@@ -81,9 +81,9 @@ class SetCalendarRule:
             operation.real_time,
             operation.cash_tolerances,
         )
-        put_calendar(books, place, row)
+        put_calendar(books, block, row)
         if present is not None:
-            watch_changed_calendar(books, place, present, row)
+            watch_changed_calendar(books, block, present, row)
 
 
 def require_sound(operation: SetCalendar) -> None:
@@ -118,16 +118,16 @@ class CloseDayRule:
     def must_sign(self, books: Books, operation: CloseDay) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CloseDay, place: BlockContext) -> None:
-        row = _own_calendar(books, operation, place)
+    def execute(self, books: Books, operation: CloseDay, block: BlockContext) -> None:
+        row = _own_calendar(books, operation, block)
         if not row.is_business_day(operation.day):
             raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} is closed already")
-        today = row.day_of(place.time_ms)
+        today = row.day_of(block.time_ms)
         kept = tuple([closed for closed in row.closed_days if closed.day + _REMEMBERED_DAYS >= today])
         if len(kept) == _MOST_CLOSED:
             raise Refused(Reason.BAD_CALENDAR, f"{_MOST_CLOSED} days are closed at short notice")
         closed = tuple(sorted((*kept, ClosedDay(operation.day, operation.reason)), key=lambda one: one.day))
-        _put(books, place, replace(row, closed_days=closed))
+        _put(books, block, replace(row, closed_days=closed))
 
 
 class ReopenDayRule:
@@ -143,28 +143,28 @@ class ReopenDayRule:
     def must_sign(self, books: Books, operation: ReopenDay) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ReopenDay, place: BlockContext) -> None:
-        row = _own_calendar(books, operation, place)
+    def execute(self, books: Books, operation: ReopenDay, block: BlockContext) -> None:
+        row = _own_calendar(books, operation, block)
         if row.closed_day(operation.day) is None:
             raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} was not closed")
         closed = tuple([one for one in row.closed_days if one.day != operation.day])
-        _put(books, place, replace(row, closed_days=closed))
+        _put(books, block, replace(row, closed_days=closed))
 
 
-def _own_calendar(books: Books, operation: CloseDay | ReopenDay, place: BlockContext) -> CalendarRow:
+def _own_calendar(books: Books, operation: CloseDay | ReopenDay, block: BlockContext) -> CalendarRow:
     """Return the calendar. Refuse unless the signer owns it and the day has not ended in it."""
-    permissions.require(books, place, operation.by, operation.code)
+    permissions.require(books, block, operation.by, operation.code)
     row = require_calendar(books, operation.calendar)
     if acting_for(books, row.owner) != operation.by:
         raise Refused(Reason.NOT_PERMITTED, row.title)
-    if operation.day < row.day_of(place.time_ms):
+    if operation.day < row.day_of(block.time_ms):
         raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} is over")
     return row
 
 
-def _put(books: Books, place: BlockContext, row: CalendarRow) -> None:
-    watch_changed_calendar(books, place, require_calendar(books, row.name), row)
-    put_calendar(books, place, replace(row, version=row.version + 1))
+def _put(books: Books, block: BlockContext, row: CalendarRow) -> None:
+    watch_changed_calendar(books, block, require_calendar(books, row.name), row)
+    put_calendar(books, block, replace(row, version=row.version + 1))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

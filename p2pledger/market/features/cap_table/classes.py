@@ -120,11 +120,11 @@ def apply_split(journal: Journal, event: Split) -> None:
             journal.books.put(PoolRow, pool_key(journal.company, terms.name), row)
 
 
-def journal_for(books: Books, place: BlockContext, asset: bytes, code: int) -> Journal:
+def journal_for(books: Books, block: BlockContext, asset: bytes, code: int) -> Journal:
     """Return the journal of an asset's issuer, if permissions let it send this operation."""
     issuer = require_asset(books, asset).issuer
-    permissions.require(books, place, issuer, code, asset=asset)
-    return Journal.today(books, place, issuer)
+    permissions.require(books, block, issuer, code, asset=asset)
+    return Journal.today(books, block, issuer)
 
 
 class SetShareClassRule:
@@ -141,31 +141,31 @@ class SetShareClassRule:
     def must_sign(self, books: Books, operation: SetShareClass) -> Iterator[bytes]:
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: SetShareClass, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetShareClass, block: BlockContext) -> None:
         asset = operation.asset
-        journal, is_new = journal_for(books, place, asset, operation.code), class_of(books, asset) is None
+        journal, is_new = journal_for(books, block, asset, operation.code), class_of(books, asset) is None
         if operation.converts_to:
             require_asset(books, operation.converts_to)  # A split of it may be changing this ratio.
         apply_class(journal, operation)
         journal.append(operation)
-        require_authorised(books, place, asset, own_limit_only=True)
+        require_authorised(books, block, asset, own_limit_only=True)
         if is_new and circulating(books, asset):
             put_class(books, replace(require_class(books, asset), is_certifying=True))
-            schedule(books, place.time_ms, DueKind.CERTIFY_HOLDERS, asset.ljust(32, b"\0"))
+            schedule(books, block.time_ms, DueKind.CERTIFY_HOLDERS, asset.ljust(32, b"\0"))
 
 
-def certify_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+def certify_holders(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: issues certificates for the next holdings that existed before their share class was created."""
     asset = reference[:16]
     require_asset(books, asset)
     row = require_class(books, asset)
     page = list(islice(books.rows(Holding, asset, row.cursor or None), PAGE))
     for key, holding in page:
-        reconcile(Journal.today(books, place, row.company), asset, key[16:], holding.total)
+        reconcile(Journal.today(books, block, row.company), asset, key[16:], holding.total)
     cursor = page[-1][0] if len(page) == PAGE else b""
     put_class(books, replace(require_class(books, asset), is_certifying=bool(cursor), cursor=cursor))
     if cursor:
-        schedule(books, place.time_ms, DueKind.CERTIFY_HOLDERS, reference)
+        schedule(books, block.time_ms, DueKind.CERTIFY_HOLDERS, reference)
     return 1 + len(page)
 
 
@@ -182,8 +182,8 @@ class SetOptionPoolRule:
     def must_sign(self, books: Books, operation: SetOptionPool) -> Iterator[bytes]:
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: SetOptionPool, place: BlockContext) -> None:
-        journal = journal_for(books, place, operation.asset, operation.code)
+    def execute(self, books: Books, operation: SetOptionPool, block: BlockContext) -> None:
+        journal = journal_for(books, block, operation.asset, operation.code)
         require_pool_covers(apply_pool(journal, operation))
         journal.append(operation)
 

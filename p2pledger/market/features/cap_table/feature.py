@@ -33,17 +33,17 @@ _DAY: Final = Day("day", "today")
 _A_RIGHT: Final = NotApplicable("an option is a right, and nothing is owed before its exercise, which settles at once")
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: CertificateRow | EntryRow | GrantRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: CertificateRow | EntryRow | GrantRow) -> int:
     books.put(type(row), key, None)
     if isinstance(row, GrantRow):
-        remember(books, place, row.id)
+        remember(books, block, row.id)
     return 1
 
 
-def _expire(books: Books, place: BlockContext, reference: bytes) -> int:
+def _expire(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: expires the warrant record or the option grant that the reference names."""
-    records.delete_expired(books, place, reference)
-    return grants.expire_options(books, place, reference)
+    records.delete_expired(books, block, reference)
+    return grants.expire_options(books, block, reference)
 
 
 CAP_TABLE: Final = Feature(

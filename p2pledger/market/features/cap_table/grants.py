@@ -106,14 +106,14 @@ def pending_changes(books: Books, asset: bytes) -> Iterator[tuple[Change, Action
                 yield change, action
 
 
-def exercise_day(books: Books, place: BlockContext, asset: bytes) -> int:
+def exercise_day(books: Books, block: BlockContext, asset: bytes) -> int:
     """Return the day that counts for the vesting and expiry of options on an asset.
 
     This is today, unless the asset's register is closed. Then it is the record date at which the register closed.
     """
-    if place.has(Gate.EVENTS_IN_DATE_ORDER):
-        return (old_units_until_ms(books, asset, place.time_ms + 1) - 1) // DAY_MS
-    return place.time_ms // DAY_MS
+    if block.has(Gate.EVENTS_IN_DATE_ORDER):
+        return (old_units_until_ms(books, asset, block.time_ms + 1) - 1) // DAY_MS
+    return block.time_ms // DAY_MS
 
 
 def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> None:
@@ -267,7 +267,7 @@ def extend(journal: Journal, row: GrantRow) -> GrantRow:
     return row
 
 
-def _expired_in_outage(journal: Journal, place: BlockContext, row: GrantRow) -> bool:
+def _expired_in_outage(journal: Journal, block: BlockContext, row: GrantRow) -> bool:
     """Return whether a grant expired during an outage.
 
     The result is False for an imported grant that had expired before the import, although its expiry task also runs
@@ -275,25 +275,25 @@ def _expired_in_outage(journal: Journal, place: BlockContext, row: GrantRow) -> 
     """
     imported = journal.books.row(EntryRow, entry_key(row.company, journal.row.imported))
     is_older = imported is not None and row.expiry_ms <= imported.time_ms
-    was_down = bool(pauses_since(journal.books, place, row.expiry_ms, MIN_PAUSE_MS))
-    return place.has(Gate.EVENTS_IN_DATE_ORDER) and was_down and not is_older
+    was_down = bool(pauses_since(journal.books, block, row.expiry_ms, MIN_PAUSE_MS))
+    return block.has(Gate.EVENTS_IN_DATE_ORDER) and was_down and not is_older
 
 
-def expire_options(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_options(books: Books, block: BlockContext, reference: bytes) -> int:
     row = grant_of(books, reference)
-    if row is not None and row.outstanding and 0 < row.expiry_ms <= place.time_ms:
-        journal = Journal.today(books, place, row.company)
-        is_closed = place.has(Gate.EVENTS_IN_DATE_ORDER) and closed_before(books, [row.terms.asset], row.expiry_ms - 1)
+    if row is not None and row.outstanding and 0 < row.expiry_ms <= block.time_ms:
+        journal = Journal.today(books, block, row.company)
+        is_closed = block.has(Gate.EVENTS_IN_DATE_ORDER) and closed_before(books, [row.terms.asset], row.expiry_ms - 1)
         if is_closed and journal.row.is_live:  # This does not read the asset, so the task is not postponed.
             extend(journal, row)
             return 1
         require_asset(books, row.terms.asset)
-        if journal.row.is_live and (is_hit(books, row.expiry_ms) or _expired_in_outage(journal, place, row)):
+        if journal.row.is_live and (is_hit(books, row.expiry_ms) or _expired_in_outage(journal, block, row)):
             extend(journal, row)
         elif journal.row.is_live:
             cancel(journal, row, EXPIRED)
-        elif place.time_ms < row.expiry_ms + IMPORT_DAYS * DAY_MS:
-            schedule(books, place.time_ms + DAY_MS, DueKind.OPTION_EXPIRY, reference)
+        elif block.time_ms < row.expiry_ms + IMPORT_DAYS * DAY_MS:
+            schedule(books, block.time_ms + DAY_MS, DueKind.OPTION_EXPIRY, reference)
     return 1
 
 
@@ -312,8 +312,8 @@ class GrantOptionsRule:
     def must_sign(self, books: Books, operation: GrantOptions) -> Iterator[bytes]:
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: GrantOptions, place: BlockContext) -> None:
-        journal = journal_for(books, place, operation.asset, operation.code)
+    def execute(self, books: Books, operation: GrantOptions, block: BlockContext) -> None:
+        journal = journal_for(books, block, operation.asset, operation.code)
         require_new_grant(journal, operation)
         is_exchanged = require_asset(books, operation.asset).flags & AssetFlag.MATURED
         # An acquirer assumes only what it has seen.
@@ -322,7 +322,7 @@ class GrantOptionsRule:
         if operation.money:
             require_asset(books, operation.money)
         journal.append(apply_grant(journal, operation))
-        require_authorised(books, place, operation.asset)
+        require_authorised(books, block, operation.asset)
         if pool := books.row(PoolRow, pool_key(journal.company, operation.pool)):
             require_pool_covers(pool)
 
@@ -348,8 +348,8 @@ class RecordVestingRule:
     def must_sign(self, books: Books, operation: RecordVesting) -> Iterator[bytes]:
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: RecordVesting, place: BlockContext) -> None:
-        journal = journal_for(books, place, operation.asset, operation.code)
+    def execute(self, books: Books, operation: RecordVesting, block: BlockContext) -> None:
+        journal = journal_for(books, block, operation.asset, operation.code)
         before = open_grant(books, operation.asset, operation.grant)
         event = replace(operation, day=operation.day or journal.day) if operation.condition else operation
         apply_vesting(journal, event)
@@ -380,18 +380,18 @@ class ExerciseOptionsRule:
         if operation.money not in (b"", row.terms.money):
             yield row.company
 
-    def execute(self, books: Books, operation: ExerciseOptions, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ExerciseOptions, block: BlockContext) -> None:
         asset, quantity, code = operation.asset, operation.quantity, operation.code
         row = open_grant(books, asset, operation.grant)
         holder, money = row.terms.holder, operation.money or row.terms.money
-        permissions.require(books, place, holder, code, asset=asset, amount=quantity)
-        permissions.require(books, place, row.company, Issue.code, asset=asset, amount=quantity)
-        journal = Journal.today(books, place, row.company)
+        permissions.require(books, block, holder, code, asset=asset, amount=quantity)
+        permissions.require(books, block, row.company, Issue.code, asset=asset, amount=quantity)
+        journal = Journal.today(books, block, row.company)
         if operation.price not in (0, row.price) or money[:12] != row.terms.money[:12]:
             raise Refused(Reason.TERMS_DIFFER, "the exercise price or its currency")
-        if quantity > row.exercisable(exercise_day(books, place, asset)):
+        if quantity > row.exercisable(exercise_day(books, block, asset)):
             if quantity <= row.exercisable(journal.day):  # They have vested after the record date.
-                raise register_closed(books, place, asset)
+                raise register_closed(books, block, asset)
             raise Refused(Reason.NOT_EXERCISABLE, f"vesting of {operation.grant}")
         require_asset(books, asset)
         reconcile(journal, asset, holder, books.holding(asset, holder).total)
@@ -401,13 +401,13 @@ class ExerciseOptionsRule:
         journal.append(event)
         certify(journal, Occasion.EXERCISE, (), [NewCertificate("", asset, holder, quantity)], operation.grant)
         purpose = Purpose(row, row.id)
-        move(books, place, Movement(asset, None, FREE_SPOT, holder, FREE_SPOT, quantity, Cause.CREATION, code, purpose))
+        move(books, block, Movement(asset, None, FREE_SPOT, holder, FREE_SPOT, quantity, Cause.CREATION, code, purpose))
         if row.price:
             cost = -(-quantity * row.price * 10 ** require_asset(books, money).decimals // (row.share * PRICE_SCALE))
             require_no_overflow(cost, 0)
-            permissions.require(books, place, holder, Transfer.code, asset=money, amount=cost)
+            permissions.require(books, block, holder, Transfer.code, asset=money, amount=cost)
             route = holder, FREE_SPOT, row.company, FREE_SPOT
-            move(books, place, Movement(money, *route, cost, Cause.OWNER, code, purpose))
+            move(books, block, Movement(money, *route, cost, Cause.OWNER, code, purpose))
 
 
 class CancelOptionsRule:
@@ -426,8 +426,8 @@ class CancelOptionsRule:
         if operation.with_holder:
             yield row.terms.holder
 
-    def execute(self, books: Books, operation: CancelOptions, place: BlockContext) -> None:
-        journal = journal_for(books, place, operation.asset, operation.code)
+    def execute(self, books: Books, operation: CancelOptions, block: BlockContext) -> None:
+        journal = journal_for(books, block, operation.asset, operation.code)
         row = open_grant(books, operation.asset, operation.grant)
         limit = row.outstanding - (0 if operation.with_holder else row.exercisable(journal.day))
         event = replace(operation, quantity=operation.quantity or limit)

@@ -107,9 +107,9 @@ class ImportHistoryRule:
     def must_sign(self, books: Books, operation: ImportHistory) -> Iterator[bytes]:
         yield operation.company
 
-    def execute(self, books: Books, operation: ImportHistory, place: BlockContext) -> None:
-        permissions.require(books, place, operation.company, operation.code)
-        row = Journal.today(books, place, operation.company).row
+    def execute(self, books: Books, operation: ImportHistory, block: BlockContext) -> None:
+        permissions.require(books, block, operation.company, operation.code)
+        row = Journal.today(books, block, operation.company).row
         if row.is_live:
             raise Refused(Reason.BAD_HISTORY, "the company is live")
         if operation.first != row.entries + 1:
@@ -117,18 +117,18 @@ class ImportHistoryRule:
         for asset in row.classes:
             require_asset(books, asset)  # No history changes a class during a reorganisation.
         for entry in operation.entries:
-            journal = Journal(books, operation.company, entry.day, place.time_ms)
-            if not max(journal.row.last_day, 1) <= entry.day <= place.time_ms // DAY_MS:
+            journal = Journal(books, operation.company, entry.day, block.time_ms)
+            if not max(journal.row.last_day, 1) <= entry.day <= block.time_ms // DAY_MS:
                 raise Refused(Reason.BAD_HISTORY, "a date is out of order, or in the future")
             try:
                 event = decode_event(entry.event)
             except PeerFault:
                 raise Refused(Reason.BAD_HISTORY, "an event is malformed") from None
-            if event.min_rules_version() > place.rules_version:
+            if event.min_rules_version() > block.rules_version:
                 raise Refused(Reason.BAD_HISTORY, "an event is malformed")
             _require_importable(journal, event)
             if isinstance(event, operations.SetShareClass):
-                permissions.require(books, place, operation.company, event.code, asset=event.asset)
+                permissions.require(books, block, operation.company, event.code, asset=event.asset)
             journal.append(apply_event(journal, event, is_unissued=True), is_imported=True)
             row = journal.row
             journal.put(replace(row, imported=row.entries, digest=extend_history_hash(row.digest, entry)))
@@ -149,9 +149,9 @@ class IssueImportedRule:
     def must_sign(self, books: Books, operation: IssueImported) -> Iterator[bytes]:
         yield operation.company
 
-    def execute(self, books: Books, operation: IssueImported, place: BlockContext) -> None:
-        permissions.require(books, place, operation.company, operation.code)
-        journal = Journal.today(books, place, operation.company)
+    def execute(self, books: Books, operation: IssueImported, block: BlockContext) -> None:
+        permissions.require(books, block, operation.company, operation.code)
+        journal = Journal.today(books, block, operation.company)
         if not journal.row.imported:
             raise Refused(Reason.BAD_HISTORY, "nothing has been imported")
         journal.put(replace(journal.row, is_live=True))
@@ -162,8 +162,8 @@ class IssueImportedRule:
                 raise Refused(Reason.BAD_HISTORY, "a holding has no unissued shares")
             if len(row.certificates) > MAX_CERTIFICATES and operation.holdings[1:]:
                 raise Refused(Reason.BAD_HISTORY, f"a holding of over {MAX_CERTIFICATES} certificates comes alone")
-            permissions.require(books, place, journal.company, Issue.code, asset=each.asset, amount=row.unissued)
+            permissions.require(books, block, journal.company, Issue.code, asset=each.asset, amount=row.unissued)
             journal.put_holder(each.asset, each.holder, replace(row, unissued=0))
             make_room(journal, each.asset, each.holder, 0)
             route = None, FREE_SPOT, each.holder, FREE_SPOT
-            move(books, place, Movement(each.asset, *route, row.unissued, Cause.CREATION, operation.code))
+            move(books, block, Movement(each.asset, *route, row.unissued, Cause.CREATION, operation.code))

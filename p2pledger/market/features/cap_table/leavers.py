@@ -84,8 +84,8 @@ class RecordLeaverRule:
         if operation.with_holder:
             yield row.terms.holder
 
-    def execute(self, books: Books, operation: RecordLeaver, place: BlockContext) -> None:
-        journal = journal_for(books, place, operation.asset, operation.code)
+    def execute(self, books: Books, operation: RecordLeaver, block: BlockContext) -> None:
+        journal = journal_for(books, block, operation.asset, operation.code)
         row = open_grant(books, operation.asset, operation.grant)
         if 0 < row.terms.expiry_day < journal.day:
             raise Refused(Reason.WRONG_TIME, f"{operation.grant} has expired")

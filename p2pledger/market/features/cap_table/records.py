@@ -243,7 +243,7 @@ def size_of(books: Books, row: RecordRow) -> tuple[Fraction, str]:
     return Fraction(amount or 0), currency
 
 
-def delete_expired(books: Books, place: BlockContext, reference: bytes) -> None:
+def delete_expired(books: Books, block: BlockContext, reference: bytes) -> None:
     """Delete an expired record, or try again later while an unfinished import may still need it.
 
     The journal needs no entry, because an expired record counts as absent.
@@ -253,7 +253,7 @@ def delete_expired(books: Books, place: BlockContext, reference: bytes) -> None:
     if (books.row(CompanyRow, CompanyRow.key(row.terms.company)) or CompanyRow()).is_live:
         books.put(RecordRow, RecordRow.key(reference), None)
     else:
-        due_ms = place.time_ms + IMPORT_DAYS * DAY_MS
+        due_ms = block.time_ms + IMPORT_DAYS * DAY_MS
         books.put(RecordRow, RecordRow.key(reference), replace(row, due_ms=due_ms))
         schedule(books, due_ms, DueKind.OPTION_EXPIRY, reference)
 
@@ -263,9 +263,9 @@ class _SignedByCompany:
         yield operation.company
 
 
-def _journal(books: Books, place: BlockContext, operation: AddRecord | VestRecord | EndRecord) -> Journal:
-    permissions.require(books, place, operation.company, operation.code)
-    journal = Journal.today(books, place, operation.company)
+def _journal(books: Books, block: BlockContext, operation: AddRecord | VestRecord | EndRecord) -> Journal:
+    permissions.require(books, block, operation.company, operation.code)
+    journal = Journal.today(books, block, operation.company)
     if not journal.row.classes:
         raise Refused(Reason.NO_SHARE_CLASS, "the company has none")
     return journal
@@ -283,8 +283,8 @@ class AddRecordRule(_SignedByCompany):
                 bad_cap_table_terms, bad_vesting
     """
 
-    def execute(self, books: Books, operation: AddRecord, place: BlockContext) -> None:
-        journal = _journal(books, place, operation)
+    def execute(self, books: Books, operation: AddRecord, block: BlockContext) -> None:
+        journal = _journal(books, block, operation)
         require_account(books, operation.holder)
         journal.append(apply_record(journal, operation))
 
@@ -299,8 +299,8 @@ class VestRecordRule(_SignedByCompany):
     refuses     not_permitted, no_share_class, bad_cap_table_terms, wrong_time, bad_vesting
     """
 
-    def execute(self, books: Books, operation: VestRecord, place: BlockContext) -> None:
-        journal = _journal(books, place, operation)
+    def execute(self, books: Books, operation: VestRecord, block: BlockContext) -> None:
+        journal = _journal(books, block, operation)
         before = vested(books, _require_record(journal, operation.label), journal.day)
         event = replace(operation, day=operation.day or journal.day) if operation.condition else operation
         apply_vesting(journal, event)
@@ -320,8 +320,8 @@ class EndRecordRule(_SignedByCompany):
     refuses     not_permitted, no_share_class, bad_cap_table_terms
     """
 
-    def execute(self, books: Books, operation: EndRecord, place: BlockContext) -> None:
-        journal = _journal(books, place, operation)
+    def execute(self, books: Books, operation: EndRecord, block: BlockContext) -> None:
+        journal = _journal(books, block, operation)
         apply_ending(journal, operation)
         for label in operation.successors if operation.ending is RecordEnding.CONVERSION else ():
             if books.row(CertificateRow, certificate_key(operation.company, label)) is None:

@@ -84,10 +84,10 @@ def _split_terms(journal: Journal, asset: bytes, ratio: Fraction) -> Iterator[Se
             yield after
 
 
-def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
+def _check(books: Books, block: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
     if not change.is_mandatory:
         return
-    journal = Journal.today(books, place, row.company)
+    journal = Journal.today(books, block, row.company)
     if row.unissued or not journal.row.is_live:
         raise Refused(Reason.BAD_HISTORY, "the import of the cap table is unfinished")
     is_assumed = False
@@ -107,10 +107,10 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
     elif not change.kept and row.options:
         part = assumed_in(books, change, row.company)
         if part is not None:
-            require_authorised(books, place, part.asset, int(row.options * part.ratio))
+            require_authorised(books, block, part.asset, int(row.options * part.ratio))
             require_no_overflow(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
             # From version 6 on, ``_count_grant`` asks how much of each grant is rounded away.
-            is_assumed = not change.parts[1:] and (part.ratio >= 1 or place.has(Gate.ONE_COMMIT_POINT))
+            is_assumed = not change.parts[1:] and (part.ratio >= 1 or block.has(Gate.ONE_COMMIT_POINT))
     if row.options and change.endangers_options and not is_assumed:
         _require_notice(books, change)
 
@@ -128,7 +128,7 @@ def _per_share(part: Term) -> Fraction:
     return Fraction(part.outturn.new, 10**8 * part.outturn.old)
 
 
-def _count_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
+def _count_grant(books: Books, block: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
     if not change.kept and (row := grant_of(books, key[17:49])) is not None:
         part = assumed_in(books, change, row.company)
         assumed = row.outstanding * part.ratio if part is not None and part.ratio < 1 else 0
@@ -137,8 +137,8 @@ def _count_grant(books: Books, place: BlockContext, change: Change, key: bytes, 
         add_needs(books, change.id, payout(books, change, row))
 
 
-def _restate_class(books: Books, place: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
-    journal, ratio = Journal.today(books, place, row.company), change.kept
+def _restate_class(books: Books, block: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
+    journal, ratio = Journal.today(books, block, row.company), change.kept
     if change.is_rescaling:
         _record(journal, Split(change.asset, *ratio.as_integer_ratio()))
         put_class(books, replace(row, max_grant=0, max_price=0))  # Each open grant renews them.
@@ -146,9 +146,9 @@ def _restate_class(books: Books, place: BlockContext, change: Change, key: bytes
             _record(journal, terms)
 
 
-def _restate_holder(books: Books, place: BlockContext, change: Change, key: bytes, row: HolderRow) -> None:
+def _restate_holder(books: Books, block: BlockContext, change: Change, key: bytes, row: HolderRow) -> None:
     asset, account, old, new = change.asset, key[17:49], 0, 0
-    journal = Journal.today(books, place, require_class(books, asset).company)
+    journal = Journal.today(books, block, require_class(books, asset).company)
     for label, quantity in row.certificates if change.is_rescaling else ():
         old += quantity
         share, new = int(old * change.kept) - new, int(old * change.kept)
@@ -157,11 +157,11 @@ def _restate_holder(books: Books, place: BlockContext, change: Change, key: byte
     reconcile(journal, asset, account, books.holding(asset, account).total, note)
 
 
-def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
+def _restate_grant(books: Books, block: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
     row = grant_of(books, key[17:49])
     assert row is not None, "an open grant has its row"
-    journal, is_ordered = Journal.today(books, place, row.company), place.has(Gate.EVENTS_IN_DATE_ORDER)
-    if is_ordered and require_action(books, change.id).record_ms < row.expiry_ms <= place.time_ms:
+    journal, is_ordered = Journal.today(books, block, row.company), block.has(Gate.EVENTS_IN_DATE_ORDER)
+    if is_ordered and require_action(books, change.id).record_ms < row.expiry_ms <= block.time_ms:
         row = grants.extend(journal, row)  # Its last day ended while the register was closed.
     if change.is_rescaling:
         _record(journal, GrantSplit(change.asset, row.terms.grant, *change.kept.as_integer_ratio()))
@@ -170,7 +170,7 @@ def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes
         is_counted = require_reorganisation(books, change.id).cancels_last
         if credits := payout(books, change, row) if is_counted else []:
             position = free_position(row.terms.holder, vested_at_merger(books, change, row))
-            pay_credits(books, place, change, position, [Credit(change.asset, 0), *credits])
+            pay_credits(books, block, change, position, [Credit(change.asset, 0), *credits])
         successor = "" if part is None else _assume(journal, change, part, _at_expiry(row) if is_ordered else row)
         reason = "paid out in a merger" if credits else "merger"
         grants.cancel(journal, row, f"replaced by {successor} in a merger" if successor else reason)
@@ -217,10 +217,10 @@ def _assume(old: Journal, change: Change, part: Term, row: GrantRow) -> str:
     return label
 
 
-def _close_pools(books: Books, place: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
+def _close_pools(books: Books, block: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
     for pool in () if change.kept else pools_of(books, row.company):
         if pool.terms.asset == change.asset and pool.available:
-            _record(Journal.today(books, place, row.company), replace(pool.terms, reserved=pool.exercised))
+            _record(Journal.today(books, block, row.company), replace(pool.terms, reserved=pool.exercised))
 
 
 def _is_certifying(books: Books, asset: bytes) -> bool:

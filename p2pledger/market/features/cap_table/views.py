@@ -150,7 +150,7 @@ def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
     return lines.CapTable(
         company,
         row.name or read.owner_name(company),
-        read.place.time_ms // DAY_MS,
+        read.block.time_ms // DAY_MS,
         row.is_live,
         row.is_live and not any(each.unissued or each.is_certifying for each in classes.values()),
         row.entries,
@@ -229,13 +229,13 @@ def certificate(read: Reading, fields: Fields) -> lines.CertificateLine:
 
 
 def _day(read: Reading, fields: Fields) -> int:
-    return min(fields.integer("day"), LAST_DAY) or read.place.time_ms // DAY_MS
+    return min(fields.integer("day"), LAST_DAY) or read.block.time_ms // DAY_MS
 
 
 def _grant_line(read: Reading, row: GrantRow, day: int) -> lines.GrantLine:
     terms, vested = row.terms, row.vested(day)
-    is_today = day == read.place.time_ms // DAY_MS
-    exercisable = row.exercisable(exercise_day(read.books, read.place, terms.asset) if is_today else day)
+    is_today = day == read.block.time_ms // DAY_MS
+    exercisable = row.exercisable(exercise_day(read.books, read.block, terms.asset) if is_today else day)
     quantities = row.quantity, vested, row.exercised, row.cancelled, row.outstanding, exercisable
     return lines.GrantLine(
         terms.grant,
@@ -412,7 +412,7 @@ def _journal_line(read: Reading, number: int, is_imported: bool, entry: EntryRow
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield vested options that expire within 90 days or may lose value in a reorganisation, and unfinished imports."""
-    today = read.place.time_ms // DAY_MS
+    today = read.block.time_ms // DAY_MS
     for account in sorted(accounts):
         for key, _ in islice(read.books.rows(GrantOfHolder, GrantOfHolder.prefix(account)), _MAX_TASKS):
             if (row := grant_of(read.books, key[37:69])) is None:
@@ -429,7 +429,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             is_closed = require_asset(read.books, asset).flags & AssetFlag.CLOSED  # Then the expiry waits.
             if 0 < row.terms.expiry_day <= today + _WARNING_DAYS and not is_closed:
                 deadlines.append((row.expiry_ms, "it expires"))
-            if deadlines and (quantity := row.exercisable(exercise_day(read.books, read.place, asset))):
+            if deadlines and (quantity := row.exercisable(exercise_day(read.books, read.block, asset))):
                 deadline_ms, why = min(deadlines)
                 what = (
                     f"{_text(read, asset, quantity)} options of grant {row.terms.grant} on {read.labels.asset(asset)}"

@@ -53,8 +53,8 @@ class OpenChannelRule:
     def must_sign(self, books: Books, operation: OpenChannel) -> Iterator[bytes]:
         yield operation.owner
 
-    def execute(self, books: Books, operation: OpenChannel, place: BlockContext) -> None:
-        permissions.require(books, place, operation.owner, operation.code)
+    def execute(self, books: Books, operation: OpenChannel, block: BlockContext) -> None:
+        permissions.require(books, block, operation.owner, operation.code)
         if party_named(books, operation.owner) is None:
             raise Refused(Reason.UNKNOWN_PARTY)
         key = _key_of(operation)
@@ -63,7 +63,7 @@ class OpenChannelRule:
         row = books.row(ChannelRow, key)
         if row is None and sum(1 for _ in books.rows(ChannelRow, ChannelRow.prefix(operation.owner))) >= MAX_CHANNELS:
             raise Refused(Reason.BAD_CHANNEL, f"a party has at most {MAX_CHANNELS} channels")
-        row = row or ChannelRow((), (), place.height)
+        row = row or ChannelRow((), (), block.height)
         books.put(ChannelRow, key, replace(row, writers=operation.writers, readers=operation.readers))
 
 
@@ -80,8 +80,8 @@ class AppendEntryRule:
     def must_sign(self, books: Books, operation: AppendEntry) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: AppendEntry, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: AppendEntry, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         signed = books.signed  # A view that tries operations has no transaction.
         transaction, operations = (signed.id, signed.transaction.operations) if signed else (ZERO_HASH, ())
         if sum(isinstance(each, AppendEntry) for each in operations) > 1:
@@ -95,10 +95,10 @@ class AppendEntryRule:
             isinstance(each, Transfer) for each in operations
         ):
             subject = operation.owner + operation.channel.encode() + b"\0" + operation.header
-            use_identifier(books, place, object_id(operation.code, operation.by, subject))
-        record = record_of(operation, place.height, place.time_ms, transaction, operations)
-        if row.last_height != place.height:
-            row = replace(row, last_height=place.height, previous_height=row.last_height)
+            use_identifier(books, block, object_id(operation.code, operation.by, subject))
+        record = record_of(operation, block.height, block.time_ms, transaction, operations)
+        if row.last_height != block.height:
+            row = replace(row, last_height=block.height, previous_height=row.last_height)
         books.put(ChannelRow, key, replace(row, count=row.count + 1, running_hash=hash_after(row.running_hash, record)))
 
 
@@ -115,8 +115,8 @@ class CloseChannelRule:
     def must_sign(self, books: Books, operation: CloseChannel) -> Iterator[bytes]:
         yield operation.owner
 
-    def execute(self, books: Books, operation: CloseChannel, place: BlockContext) -> None:
-        permissions.require(books, place, operation.owner, operation.code)
+    def execute(self, books: Books, operation: CloseChannel, block: BlockContext) -> None:
+        permissions.require(books, block, operation.owner, operation.code)
         if books.row(ChannelRow, key := _key_of(operation)) is None:
             raise Refused(Reason.UNKNOWN_CHANNEL)
         books.put(ChannelRow, key, None)

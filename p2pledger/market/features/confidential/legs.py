@@ -67,9 +67,9 @@ def count_legs(columns: core.Columns) -> int:
     return sum(columns.work(_COUNT_LEGS)) if TransferNotes.exists_in(columns.rules_version) else 0
 
 
-def verify_ahead(books: Books, place: BlockContext, batches: Sequence[core.Columns]) -> dict[bytes, SignedTransaction]:
+def verify_ahead(books: Books, block: BlockContext, batches: Sequence[core.Columns]) -> dict[bytes, SignedTransaction]:
     """Verify a block's legs in one batch, before it is executed. Return their decoded transactions by their bytes."""
-    decoded, limit_bytes = {}, place.spec.parameters.max_transaction_bytes
+    decoded, limit_bytes = {}, block.spec.parameters.max_transaction_bytes
     for columns in batches:
         if TransferNotes.exists_in(columns.rules_version):
             for at in compress(range(columns.count), columns.work(_COUNT_LEGS)):
@@ -79,7 +79,7 @@ def verify_ahead(books: Books, place: BlockContext, batches: Sequence[core.Colum
     legs = [
         (operation.leg, net_units(operation))
         for signed in decoded.values()
-        if signed.transaction.valid_until >= place.height
+        if signed.transaction.valid_until >= block.height
         for operation in signed.transaction.operations
         if isinstance(operation, LegOperation) and _is_cosigned(books, operation.asset, signed)
     ]
@@ -107,17 +107,17 @@ def _signers(books: Books, operation: LegOperation) -> Iterator[bytes]:
                 raise Refused(Reason.UNAUTHORISED, f"key of note {each.note.hex()[:8]}")
 
 
-def _apply(books: Books, place: BlockContext, operation: LegOperation) -> None:
+def _apply(books: Books, block: BlockContext, operation: LegOperation) -> None:
     """Delete the notes that a leg spends, and create its new notes. The proofs are checked last, because they cost
     most.
     """
     asset, leg = operation.asset, operation.leg
     pool, keeper = require_pool(books, asset), keeper_of(books, asset)
     is_entry, is_exit = isinstance(operation, EnterPool), isinstance(operation, LeavePool)
-    permissions.require(books, place, keeper, operation.code, asset=asset, amount=abs(net_units(operation)))
+    permissions.require(books, block, keeper, operation.code, asset=asset, amount=abs(net_units(operation)))
     if pool.status is PoolStatus.CLOSED or (pool.status is PoolStatus.CLOSING and not is_exit):
         raise Refused(Reason.POOL_CLOSED, f"the pool of {asset_text(asset)} is {pool.status.name.lower()}")
-    if 0 < operation.expires_ms < place.time_ms:
+    if 0 < operation.expires_ms < block.time_ms:
         raise Refused(Reason.LEG_EXPIRED)
     if pool.key_holder != keeper:
         raise Refused(Reason.STALE_POOL_KEY, "the new keeper has not registered its key")
@@ -128,7 +128,7 @@ def _apply(books: Books, place: BlockContext, operation: LegOperation) -> None:
     if not leg.inputs and not is_entry:
         raise Refused(Reason.BAD_LEG, "it spends no note")
     for each in leg.inputs:
-        row = spend(books, place, asset, each.note)
+        row = spend(books, block, asset, each.note)
         if (row.note.key, row.commitment) != (each.key, each.commitment):
             raise Refused(Reason.BAD_LEG, f"key or commitment of note {each.note.hex()[:8]}")
     ((reason, commitments),) = verdicts_of([(leg, net_units(operation))])
@@ -137,7 +137,7 @@ def _apply(books: Books, place: BlockContext, operation: LegOperation) -> None:
     transaction_id = ZERO_HASH if books.signed is None else books.signed.id
     for note, commitment in zip(leg.outputs, commitments, strict=True):
         key = NoteRow.key(asset, note_id(transaction_id, books.notes_made))
-        books.put(NoteRow, key, NoteRow(note, commitment, pool.keys, place.height, place.time_ms))
+        books.put(NoteRow, key, NoteRow(note, commitment, pool.keys, block.height, block.time_ms))
         books.notes_made += 1
     count(books, asset, notes=len(leg.outputs) - len(leg.inputs), offset=leg.offset)
 
@@ -170,18 +170,18 @@ class EnterPoolRule:
         yield _entrant(books, operation)
         yield from _signers(books, operation)
 
-    def execute(self, books: Books, operation: EnterPool, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: EnterPool, block: BlockContext) -> None:
         asset, amount = operation.asset, operation.amount
-        permissions.require(books, place, _entrant(books, operation), operation.code, asset=asset, amount=amount)
+        permissions.require(books, block, _entrant(books, operation), operation.code, asset=asset, amount=amount)
         require_pool(books, asset)
         if require_asset(books, asset).flags & AssetFlag.MATURED:
             raise Refused(Reason.POOL_CLOSED, f"{asset_text(asset)} has matured")
-        require_unfrozen(books, place, asset)
+        require_unfrozen(books, block, asset)
         if earner := pooled_asset(operation.source):
             take_income(books, earner, pool_income_id(asset), amount)
         route = operation.source, FREE_SPOT, pool_account(asset), FREE_SPOT
-        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code))
-        _apply(books, place, operation)
+        move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation.code))
+        _apply(books, block, operation)
         pool = require_pool(books, asset)
         put_pool(books, asset, replace(pool, units=pool.units + amount))
 
@@ -202,9 +202,9 @@ class TransferNotesRule:
     def must_sign(self, books: Books, operation: TransferNotes) -> Iterator[bytes]:
         return _signers(books, operation)
 
-    def execute(self, books: Books, operation: TransferNotes, place: BlockContext) -> None:
-        require_tradable(books, place, operation.asset)
-        _apply(books, place, operation)
+    def execute(self, books: Books, operation: TransferNotes, block: BlockContext) -> None:
+        require_tradable(books, block, operation.asset)
+        _apply(books, block, operation)
 
 
 class LeavePoolRule:
@@ -221,9 +221,9 @@ class LeavePoolRule:
     def must_sign(self, books: Books, operation: LeavePool) -> Iterator[bytes]:
         return _signers(books, operation)
 
-    def execute(self, books: Books, operation: LeavePool, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: LeavePool, block: BlockContext) -> None:
         require_amount(operation.amount)
         require_no_pool_account(books, operation.target)
-        require_unfrozen(books, place, operation.asset)
-        _apply(books, place, operation)
-        pay_out(books, place, operation.asset, operation.amount, operation.target, Cause.OWNER, operation.code)
+        require_unfrozen(books, block, operation.asset)
+        _apply(books, block, operation)
+        pay_out(books, block, operation.asset, operation.amount, operation.target, Cause.OWNER, operation.code)

@@ -125,13 +125,13 @@ class OpenPoolRule:
         yield keeper_of(books, operation.asset)
         yield operation.regulator
 
-    def execute(self, books: Books, operation: OpenPool, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: OpenPool, block: BlockContext) -> None:
         asset, regulator, keeper = operation.asset, operation.regulator, keeper_of(books, operation.asset)
-        permissions.require(books, place, keeper, operation.code, asset=asset)
+        permissions.require(books, block, keeper, operation.code, asset=asset)
         _require(has_role(books, regulator, Role.REGULATOR), "the regulator has no such role")
         _require(not same_party(books, regulator, keeper), "keeper and regulator are one party")
         _require_poolable(books, asset)
-        if place.has(Gate.SEGREGATED_ASSETS):
+        if block.has(Gate.SEGREGATED_ASSETS):
             _require_no_rights_on_money(books)
         pool, given = pool_of(books, asset), (operation.regulator_key, operation.keeper_key)
         keys = _next_keys(pool.keys if pool else None, *[(each.key, each.box_key) for each in given])
@@ -156,10 +156,10 @@ class ReplacePoolKeyRule:
     def must_sign(self, books: Books, operation: ReplacePoolKey) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ReplacePoolKey, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ReplacePoolKey, block: BlockContext) -> None:
         asset, by, new = operation.asset, operation.by, (operation.key.key, operation.key.box_key)
         pool = require_pool(books, asset)
-        permissions.require(books, place, by, operation.code, asset=asset)
+        permissions.require(books, block, by, operation.code, asset=asset)
         if pool.status is PoolStatus.CLOSED:
             raise Refused(Reason.POOL_CLOSED)
         old = pool.keys
@@ -191,19 +191,19 @@ class ClosePoolRule:
     def must_sign(self, books: Books, operation: ClosePool) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ClosePool, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ClosePool, block: BlockContext) -> None:
         asset, by = operation.asset, operation.by
         pool = require_pool(books, asset)
-        permissions.require(books, place, by, operation.code, asset=asset)
+        permissions.require(books, block, by, operation.code, asset=asset)
         issuer = require_asset(books, asset).issuer
         if by not in (issuer, keeper_of(books, asset)) and not is_regulator(books, pool, by):
             raise Refused(Reason.NOT_PERMITTED, "only issuer, keeper and regulator close a pool")
         if pool.status is not PoolStatus.OPEN:
             raise Refused(Reason.POOL_CLOSED)
-        store_pool(books, place, asset, replace(pool, status=PoolStatus.CLOSING))
+        store_pool(books, block, asset, replace(pool, status=PoolStatus.CLOSING))
 
 
-def clear_pool(books: Books, place: BlockContext, reference: bytes) -> int:
+def clear_pool(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: deletes the next notes of an emptied pool, which are all zero, and then closes it."""
     asset = reference[16:]
     pool = require_pool(books, asset)
@@ -217,5 +217,5 @@ def clear_pool(books: Books, place: BlockContext, reference: bytes) -> int:
         pool = replace(pool, notes=pool.notes - len(page), seized=seized)
     else:
         pool = replace(pool, notes=0, offset=ZERO, seized=ZERO, status=PoolStatus.CLOSED)
-    store_pool(books, place, asset, pool)
+    store_pool(books, block, asset, pool)
     return 1 + len(page) // _NOTES_PER_COST

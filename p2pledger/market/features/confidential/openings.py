@@ -47,10 +47,10 @@ it.
 """
 
 
-def _earner(books: Books, place: BlockContext, account: bytes, money: bytes) -> bytes | None:
+def _earner(books: Books, block: BlockContext, account: bytes, money: bytes) -> bytes | None:
     """Return the pooled asset if ``account`` is a pool's account that can receive ``money`` as income, else None."""
     asset = pooled_asset(account)
-    if asset is None or asset == money or not is_segregated(books, place, account):
+    if asset is None or asset == money or not is_segregated(books, block, account):
         return None
     return asset if require_asset(books, money).kind is AssetKind.MONEY else None
 
@@ -73,28 +73,28 @@ class WithdrawNoteRule:
     def must_sign(self, books: Books, operation: WithdrawNote) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: WithdrawNote, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: WithdrawNote, block: BlockContext) -> None:
         asset, by, account = operation.asset, operation.by, operation.account
         pool = require_pool(books, asset)
-        permissions.require(books, place, by, operation.code, asset=asset, amount=operation.amount)
-        is_closing, earner = pool.status is PoolStatus.CLOSING, _earner(books, place, account, asset)
+        permissions.require(books, block, by, operation.code, asset=asset, amount=operation.amount)
+        is_closing, earner = pool.status is PoolStatus.CLOSING, _earner(books, block, account, asset)
         owner = keeper_of(books, earner) if earner else account
         if by != owner and not (is_closing and (by == keeper_of(books, asset) or is_regulator(books, pool, by))):
             raise Refused(Reason.NOT_PERMITTED, "only its owner withdraws a note")
         require_account(books, account)
         if earner:
-            add_collected(books, place, earner, asset, operation.amount)
+            add_collected(books, block, earner, asset, operation.amount)
         else:
             require_no_pool_account(books, account)
-        row = spend(books, place, asset, operation.note)
+        row = spend(books, block, asset, operation.note)
         if row.note.ticket != ticket_hash(account, row.note.key, operation.ticket_salt):
             raise Refused(Reason.BAD_OPENING, "the ticket")
         if row.commitment != commit(operation.amount, operation.blinder):
             raise Refused(Reason.BAD_OPENING, "the amount or the blinder")
-        require_unordered(books, place, asset, account)
+        require_unordered(books, block, asset, account)
         count(books, asset, notes=-1, offset=operation.blinder, sign=-1)
         cause = Cause.SETTLEMENT if is_closing else Cause.OWNER
-        pay_out(books, place, asset, operation.amount, account, cause, operation.code)
+        pay_out(books, block, asset, operation.amount, account, cause, operation.code)
 
 
 class RedeemNotesRule:
@@ -110,18 +110,18 @@ class RedeemNotesRule:
     def must_sign(self, books: Books, operation: RedeemNotes) -> Iterator[bytes]:
         yield keeper_of(books, operation.asset)
 
-    def execute(self, books: Books, operation: RedeemNotes, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RedeemNotes, block: BlockContext) -> None:
         asset = operation.asset
         pool = require_pool(books, asset)
-        permissions.require(books, place, keeper_of(books, asset), operation.code, asset=asset, amount=operation.amount)
+        permissions.require(books, block, keeper_of(books, asset), operation.code, asset=asset, amount=operation.amount)
         if not pool.redemption:
             raise Refused(Reason.BAD_POOL, "no redemption has paid the pool")
-        require_unfrozen(books, place, asset)
-        commitments = b"".join([spend(books, place, asset, each).commitment for each in operation.notes])
+        require_unfrozen(books, block, asset)
+        commitments = b"".join([spend(books, block, asset, each).commitment for each in operation.notes])
         if core.ristretto_sum(commitments) != commit(operation.amount, operation.blinder):
             raise Refused(Reason.BAD_OPENING, "the amount or the blinder")
         count(books, asset, notes=-len(operation.notes), offset=operation.blinder, sign=-1)
-        add_income(books, place, asset, pool.redemption, *take_out(books, place, asset, operation.amount), 0)
+        add_income(books, block, asset, pool.redemption, *take_out(books, block, asset, operation.amount), 0)
 
 
 class PayPoolIncomeRule:
@@ -140,25 +140,25 @@ class PayPoolIncomeRule:
     def must_sign(self, books: Books, operation: PayPoolIncome) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: PayPoolIncome, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PayPoolIncome, block: BlockContext) -> None:
         asset, by, amount = operation.asset, operation.by, operation.amount
         pool, action, target = require_pool(books, asset), operation.action, operation.target
-        permissions.require(books, place, by, operation.code, asset=asset, amount=amount)
+        permissions.require(books, block, by, operation.code, asset=asset, amount=amount)
         row = require_income(books, asset, action)
-        is_overdue = place.time_ms >= row.since_ms + OVERDUE_MS
+        is_overdue = block.time_ms >= row.since_ms + OVERDUE_MS
         if by != keeper_of(books, asset) and not (is_overdue and is_regulator(books, pool, by)):
             raise Refused(Reason.NOT_PERMITTED, "the keeper distributes; after 30 days the regulator too")
         if operation.money != row.money:
             raise Refused(Reason.WRONG_MONEY)
         take_income(books, asset, action, amount)
         route = pool_account(asset), FREE_SPOT, target, FREE_SPOT
-        if (earner := _earner(books, place, target, row.money)) is None:
+        if (earner := _earner(books, block, target, row.money)) is None:
             require_no_pool_account(books, target)
-            pay_or_owe(books, place, Movement(row.money, *route, amount, Cause.OWNER, operation.code), action)
+            pay_or_owe(books, block, Movement(row.money, *route, amount, Cause.OWNER, operation.code), action)
             return
         require_amount(amount)
-        add_collected(books, place, earner, row.money, amount)
+        add_collected(books, block, earner, row.money, amount)
         if earner != asset:  # That pool owned notes at the record date.
-            move(books, place, Movement(row.money, *route, amount, Cause.OWNER, operation.code))
+            move(books, block, Movement(row.money, *route, amount, Cause.OWNER, operation.code))
         elif action == pool_income_id(row.money):
             raise Refused(Reason.SAME_ACCOUNT)

@@ -28,8 +28,8 @@ class _ByTwoRegulators:
         yield operation.authority
         yield operation.approver
 
-    def _admit(self, books: Books, operation: FreezeNotes | ReleaseNotes | SeizeNote, place: BlockContext) -> None:
-        permissions.require(books, place, operation.authority, operation.code, asset=operation.asset)
+    def _admit(self, books: Books, operation: FreezeNotes | ReleaseNotes | SeizeNote, block: BlockContext) -> None:
+        permissions.require(books, block, operation.authority, operation.code, asset=operation.asset)
         require_approver(books, operation.authority, operation.approver)
         require_pool(books, operation.asset)
 
@@ -44,13 +44,13 @@ class FreezeNotesRule(_ByTwoRegulators):
     refuses     not_permitted, second_approver, unknown_pool, order_expired, unknown_note, identifier_used, bad_order
     """
 
-    def execute(self, books: Books, operation: FreezeNotes, place: BlockContext) -> None:
-        self._admit(books, operation, place)
-        if 0 < operation.expires_ms < place.time_ms:
+    def execute(self, books: Books, operation: FreezeNotes, block: BlockContext) -> None:
+        self._admit(books, operation, block)
+        if 0 < operation.expires_ms < block.time_ms:
             raise Refused(Reason.ORDER_EXPIRED)
         for note in operation.notes:
             row = require_note(books, operation.asset, note)
-            freezes = row.freezes_at(place.time_ms)
+            freezes = row.freezes_at(block.time_ms)
             if operation.id in dict(freezes):
                 raise Refused(Reason.IDENTIFIER_USED)
             if len(freezes) == MAX_FREEZES:
@@ -69,11 +69,11 @@ class ReleaseNotesRule(_ByTwoRegulators):
     refuses     not_permitted, second_approver, unknown_pool, unknown_note, order_ended
     """
 
-    def execute(self, books: Books, operation: ReleaseNotes, place: BlockContext) -> None:
-        self._admit(books, operation, place)
+    def execute(self, books: Books, operation: ReleaseNotes, block: BlockContext) -> None:
+        self._admit(books, operation, block)
         for note in operation.notes:
             row = require_note(books, operation.asset, note)
-            freezes = dict(row.freezes_at(place.time_ms))
+            freezes = dict(row.freezes_at(block.time_ms))
             if freezes.pop(operation.lifts, None) is None:
                 raise Refused(Reason.ORDER_ENDED, f"{name_of(operation.lifts)} on note {note.hex()[:8]}")
             books.put(NoteRow, NoteRow.key(operation.asset, note), replace(row, freezes=tuple(freezes.items())))
@@ -92,8 +92,8 @@ class SeizeNoteRule(_ByTwoRegulators):
                 bad_opening, order_stops, invalid_proof
     """
 
-    def execute(self, books: Books, operation: SeizeNote, place: BlockContext) -> None:
-        self._admit(books, operation, place)
+    def execute(self, books: Books, operation: SeizeNote, block: BlockContext) -> None:
+        self._admit(books, operation, block)
         asset, amount, spared, account = operation.asset, operation.amount, operation.spared, operation.account
         row = require_note(books, asset, operation.note)
         require_account(books, operation.target)
@@ -102,10 +102,10 @@ class SeizeNoteRule(_ByTwoRegulators):
             raise Refused(Reason.BAD_ORDER, "a spared part is within the amount, and has a ticket")
         if spared and row.note.ticket != ticket_hash(account, row.note.key, operation.ticket_salt):
             raise Refused(Reason.BAD_OPENING, "the ticket")
-        if spared and any(row.freezes_at(place.time_ms)):
+        if spared and any(row.freezes_at(block.time_ms)):
             raise Refused(Reason.ORDER_STOPS, "the spared part of a frozen note would be free")
-        if spared and place.has(Gate.SEGREGATED_ASSETS):
-            require_unordered(books, place, asset, account)
+        if spared and block.has(Gate.SEGREGATED_ASSETS):
+            require_unordered(books, block, asset, account)
         rest = core.ristretto_sum(row.commitment, commit(amount, ZERO) or b"")
         readers = enumerate((row.keys.regulator_key, row.keys.keeper_key), 1)
         claims = [(core.ProofKind.ZERO, key + rest + joined(row.note, at) + operation.proof) for at, key in readers]
@@ -114,5 +114,5 @@ class SeizeNoteRule(_ByTwoRegulators):
         books.put(NoteRow, NoteRow.key(asset, operation.note), None)
         pool = require_pool(books, asset)
         put_pool(books, asset, replace(pool, notes=pool.notes - 1, seized=core.ristretto_sum(pool.seized + rest)))
-        pay_out(books, place, asset, amount - spared, operation.target, Cause.ORDER, operation.code)
-        pay_out(books, place, asset, spared, account, Cause.ORDER, operation.code)
+        pay_out(books, block, asset, amount - spared, operation.target, Cause.ORDER, operation.code)
+        pay_out(books, block, asset, spared, account, Cause.ORDER, operation.code)

@@ -65,41 +65,41 @@ def require_income(books: Books, asset: bytes, action: bytes) -> Income:
     return row
 
 
-def spend(books: Books, place: BlockContext, asset: bytes, note: bytes) -> NoteRow:
+def spend(books: Books, block: BlockContext, asset: bytes, note: bytes) -> NoteRow:
     """Delete a note that is not frozen, and return it."""
     row = require_note(books, asset, note)
-    for order, _ in row.freezes_at(place.time_ms):
+    for order, _ in row.freezes_at(block.time_ms):
         raise Refused(Reason.ORDER_STOPS, name_of(order))
     books.put(NoteRow, NoteRow.key(asset, note), None)
     return row
 
 
-def require_tradable(books: Books, place: BlockContext, asset: bytes) -> None:
+def require_tradable(books: Books, block: BlockContext, asset: bytes) -> None:
     """Refuse if a guard on the whole asset forbids transfers. A note transfer moves no units, so no other guard
     applies.
     """
     if require_asset(books, asset).flags & _STOPPED:
         instruments.judge(books, asset)
         require_usable(books, asset)
-        require_unfrozen(books, place, asset)
+        require_unfrozen(books, block, asset)
 
 
-def require_unfrozen(books: Books, place: BlockContext, asset: bytes) -> None:
+def require_unfrozen(books: Books, block: BlockContext, asset: bytes) -> None:
     """Refuse while an order freezes the whole asset."""
-    _require_none_stands(books, place, (key[48:] for key, _ in books.rows(OrderOver, NOBODY + asset)))
+    _require_none_stands(books, block, (key[48:] for key, _ in books.rows(OrderOver, NOBODY + asset)))
 
 
-def require_unordered(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
+def require_unordered(books: Books, block: BlockContext, asset: bytes, account: bytes) -> None:
     """Refuse while a regulatory order covers an account, whatever its quantity: only the keeper can count an owner's
     notes.
     """
-    _require_none_stands(books, place, orders_over(books, asset, account))
+    _require_none_stands(books, block, orders_over(books, asset, account))
     for subject in dict.fromkeys((account, holder_of(books, account))):
         freezes = books.rows(PoolFreeze, PoolFreeze.prefix(subject))
-        _require_none_stands(books, place, (key[33:65] for key, row in freezes if row.asset in (asset, b"")), account)
+        _require_none_stands(books, block, (key[33:65] for key, row in freezes if row.asset in (asset, b"")), account)
 
 
-def _require_none_stands(books: Books, place: BlockContext, orders: Iterable[bytes], account: bytes = b"") -> None:
+def _require_none_stands(books: Books, block: BlockContext, orders: Iterable[bytes], account: bytes = b"") -> None:
     """Refuse if one of these regulatory orders is in force.
 
     With ``account``, skip orders that name another account. A party shares its identifier with its first account, so
@@ -107,7 +107,7 @@ def _require_none_stands(books: Books, place: BlockContext, orders: Iterable[byt
     """
     for identifier in orders:
         order = books.row(OrderRow, identifier)
-        if order is not None and order.stands_at(place.time_ms) and (not account or order.account in (account, b"")):
+        if order is not None and order.stands_at(block.time_ms) and (not account or order.account in (account, b"")):
             raise Refused(Reason.ORDER_STOPS, name_of(identifier))
 
 
@@ -122,7 +122,7 @@ def count(books: Books, asset: bytes, *, notes: int, offset: bytes, sign: int = 
     put_pool(books, asset, replace(pool, notes=pool.notes + notes, offset=total))
 
 
-def take_out(books: Books, place: BlockContext, asset: bytes, units: int) -> tuple[bytes, int]:
+def take_out(books: Books, block: BlockContext, asset: bytes, units: int) -> tuple[bytes, int]:
     """Subtract units from a pool.
 
     Return the asset and amount to pay out for them, which is money after a redemption.
@@ -131,7 +131,7 @@ def take_out(books: Books, place: BlockContext, asset: bytes, units: int) -> tup
     if units > pool.units:  # Only a forged proof gets here.
         raise Refused(Reason.INSUFFICIENT_FREE, "more than the pool holds")
     share = units and pool.proceeds * units // pool.units
-    store_pool(books, place, asset, replace(pool, units=pool.units - units, proceeds=pool.proceeds - share))
+    store_pool(books, block, asset, replace(pool, units=pool.units - units, proceeds=pool.proceeds - share))
     return (pool.money, share) if pool.redemption else (asset, units)
 
 
@@ -144,9 +144,9 @@ def take_income(books: Books, asset: bytes, action: bytes, amount: int) -> None:
 
 
 def pay_out(
-    books: Books, place: BlockContext, asset: bytes, units: int, target: bytes, cause: Cause, operation: int
+    books: Books, block: BlockContext, asset: bytes, units: int, target: bytes, cause: Cause, operation: int
 ) -> None:
     """Pay units of a pool to an account."""
-    paid, amount = take_out(books, place, asset, units)
+    paid, amount = take_out(books, block, asset, units)
     if amount:
-        move(books, place, Movement(paid, pool_account(asset), FREE_SPOT, target, FREE_SPOT, amount, cause, operation))
+        move(books, block, Movement(paid, pool_account(asset), FREE_SPOT, target, FREE_SPOT, amount, cause, operation))

@@ -89,7 +89,7 @@ def _pool_line(read: Reading, asset: bytes, row: Pool) -> PoolLine:
 
 
 def _note_line(read: Reading, identifier: bytes, row: NoteRow) -> NoteLine:
-    frozen_by = tuple(order for order, _ in row.freezes_at(read.place.time_ms))
+    frozen_by = tuple(order for order, _ in row.freezes_at(read.block.time_ms))
     return NoteLine(identifier, row.note, row.commitment, row.keys, row.created_height, row.created_ms, frozen_by)
 
 
@@ -112,7 +112,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         for by in sorted(accounts & {keeper, regulator}):
             for at, income in read.books.rows(Income, Income.prefix(asset)):
                 overdue_ms = income.since_ms + OVERDUE_MS
-                if by == keeper or overdue_ms <= read.place.time_ms:
+                if by == keeper or overdue_ms <= read.block.time_ms:
                     sentence = f"the pool of {name} has income to distribute"
                     yield TaskLine("pay_pool_income", at[17:49], by, overdue_ms, sentence)
 

@@ -75,7 +75,7 @@ def _has_begun(row: ContractRow, contract: Contract, state: State) -> bool:
 
 
 def _outstanding(
-    books: Books, place: BlockContext, row: ContractRow, contract: Contract, today: int, rate_day: int
+    books: Books, block: BlockContext, row: ContractRow, contract: Contract, today: int, rate_day: int
 ) -> Counter[bytes]:
     """Return a contract's amounts that are owed but not yet due, by asset: positive if the side ``by`` receives."""
     state, exact = State.decode(row.state), Counter[str]()
@@ -99,7 +99,7 @@ def _outstanding(
             size = times(size, contract.observed.value(f"{currency}/{paid_in}", rate_day * DAY, "settlementCurrency"))
         if size:
             found[asset_id(paid_in)] += size // unit_of(books, asset_id(paid_in)) * (1 if amount > 0 else -1)
-    return row.in_present_units(books, found, place)
+    return row.in_present_units(books, found, block)
 
 
 def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
@@ -131,7 +131,7 @@ def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
 
 def valuation_of(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     contract: Contract,
     money: bytes,
     today: int,
@@ -142,11 +142,11 @@ def valuation_of(
     """Return the valuation of a contract's collateral and debts. Bare prices cannot serve several monies."""
     needs_currency = contract.has(Gate.PRICES_HAVE_CURRENCIES) or not is_only_money
     prices = books, contract.observed, money, today, received
-    return Valuation(*prices, rules_version=place.rules_version, needs_currency=needs_currency)
+    return Valuation(*prices, rules_version=block.rules_version, needs_currency=needs_currency)
 
 
 def value_of(
-    books: Books, place: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, today: int
+    books: Books, block: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, today: int
 ) -> int:
     """Return the value of a margined contract to its side ``by``, in smallest units of the margin's money.
 
@@ -161,25 +161,25 @@ def value_of(
     if margin.mark:
         value = contract.observed.value(margin.mark, today * DAY, "mark")
         return abs(value) // unit_of(books, margin.money) * (1 if value > 0 else -1)
-    return _outstanding(books, place, row, contract, today, today)[margin.money] + late[margin.money]
+    return _outstanding(books, block, row, contract, today, today)[margin.money] + late[margin.money]
 
 
-def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes) -> str:
+def wind_up(books: Books, block: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes) -> str:
     """End a contract by the default of a side, or dissolve it if ``defaulter`` is empty, and return "".
 
     If collateral may not pass to the creditor, change nothing and return why. Raise InvalidInput ``not_observed`` if a
     mark or an exchange rate is missing; the caller then undoes all changes.
     """
-    identifier, today = row.terms.id, calendar_of(books, contract.terms).day_of(place.time_ms)
+    identifier, today = row.terms.id, calendar_of(books, contract.terms).day_of(block.time_ms)
     mark, margin = books.savepoint(), books.row(MarginRow, MarginRow.key(identifier))
-    with_income, is_accrued = row, place.has(Gate.CLOSE_OUT_VALUES)
+    with_income, is_accrued = row, block.has(Gate.CLOSE_OUT_VALUES)
     if is_accrued and margin is None:
-        with_income = _with_late_income(books, place, row, contract, today)
-    balance, is_forfeit = _balance(books, place, with_income, contract, margin, defaulter, today)
-    balance, _, _ = with_proceeds(books, place, row, balance)
+        with_income = _with_late_income(books, block, row, contract, today)
+    balance, is_forfeit = _balance(books, block, with_income, contract, margin, defaulter, today)
+    balance, _, _ = with_proceeds(books, block, row, balance)
     pledged = Counter({(account, asset): amount for account, asset, amount in pledges_of(books, identifier)})
     taken, debts = Counter[tuple[bytes, bytes]](), Counter[tuple[bytes, bytes]]()
-    owed, counts_all = row.owing(place, balance).owed, place.has(Gate.DEFAULT_BRINGS_NO_GAIN)
+    owed, counts_all = row.owing(block, balance).owed, block.has(Gate.DEFAULT_BRINGS_NO_GAIN)
     # If debts in both directions remain, the other side pays second.
     second = row.other(defaulter) if counts_all and any(each.payer == defaulter for each in owed) else b""
     for each in owed:
@@ -187,15 +187,15 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         taken[key] = 0 if each.payer == second else min(each.total, pledged[key])
         debts[key] = each.total - taken[key]
     left = {asset: amount for (account, asset), amount in (pledged - taken).items() if account == defaulter}
-    monies, received = ([margin.terms.money], margin.received) if margin else (_monies_among(books, place, balance), ())
+    monies, received = ([margin.terms.money], margin.received) if margin else (_monies_among(books, block, balance), ())
     for money in monies:
-        valuation = valuation_of(books, place, contract, money, today, received, is_only_money=len(monies) == 1)
+        valuation = valuation_of(books, block, contract, money, today, received, is_only_money=len(monies) == 1)
         eligible = [each.asset for each in margin.eligible] if margin else []
         for asset in (*(each for each in eligible if each in left), *(each for each in left if each not in eligible)):
             if (debt := debts[defaulter, money]) <= 0:
                 break
             is_required = asset in eligible and not is_accrued
-            if price := valuation.price(asset) if is_required else _unit_value(valuation, place, asset):
+            if price := valuation.price(asset) if is_required else _unit_value(valuation, block, asset):
                 units = min(left[asset], ceil(debt / price))
                 left[asset] = left[asset] - units if counts_all else 0  # The rest may cover another debt.
                 taken[defaulter, asset] += units
@@ -207,49 +207,49 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     outturns = {asset for account, asset in pledged if is_pledged_outturn(books, identifier, account, asset)}
     for (account, asset), amount in taken.items():
         try:
-            hand_over(books, place, row, asset, account, amount)
+            hand_over(books, block, row, asset, account, amount)
         except Refused as refusal:
             books.roll_back_to(mark)
             return f"{asset_text(asset)}: {refusal.reason.title}"
     status = ContractStatus.DEFAULTED if defaulter else ContractStatus.DISSOLVED
-    end(books, place, identifier, replace(row, blocked=""), status, 0)
+    end(books, block, identifier, replace(row, blocked=""), status, 0)
     for (debtor, asset), amount in debts.items():
         if amount < 0:
-            owe(books, place, row.other(debtor), debtor, asset, -amount, DebtCause.CONTRACT, identifier)
+            owe(books, block, row.other(debtor), debtor, asset, -amount, DebtCause.CONTRACT, identifier)
         elif not is_forfeit:
             claim = debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier
             awaited = unpaid if debtor == second else ()
-            owe(books, place, *claim, secures=awaited, is_outturn=row.is_outturn(books, place, asset))
+            owe(books, block, *claim, secures=awaited, is_outturn=row.is_outturn(books, block, asset))
     for asset, amount in left.items() if unpaid and not is_forfeit else ():
         claim = row.other(defaulter), defaulter, asset, amount, DebtCause.COLLATERAL, identifier
-        owe(books, place, *claim, secures=unpaid, is_outturn=asset in outturns)
+        owe(books, block, *claim, secures=unpaid, is_outturn=asset in outturns)
     return ""
 
 
 def _with_late_income(
-    books: Books, place: BlockContext, row: ContractRow, contract: Contract, today: int
+    books: Books, block: BlockContext, row: ContractRow, contract: Contract, today: int
 ) -> ContractRow:
     """Add the income that late deliveries have missed to the open payments, unless it lacks a price that they have."""
     due_ms, late = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY), row.owed_to_by()
-    income = late_income(books, place, row, due_ms)
-    is_netted = bool(income) and _is_exchange(late) and _net(books, place, row, contract, late, today) is not None
+    income = late_income(books, block, row, due_ms)
+    is_netted = bool(income) and _is_exchange(late) and _net(books, block, row, contract, late, today) is not None
     for asset, amount in sorted(income.items()):
-        if not is_netted or _net(books, place, row, contract, {**late, asset: amount}, today) is not None:
+        if not is_netted or _net(books, block, row, contract, {**late, asset: amount}, today) is not None:
             late[asset] += amount
-    return row.owing(place, late)
+    return row.owing(block, late)
 
 
-def _unit_value(valuation: Valuation, place: BlockContext, asset: bytes, *, has_income: bool = True) -> Fraction | None:
+def _unit_value(valuation: Valuation, block: BlockContext, asset: bytes, *, has_income: bool = True) -> Fraction | None:
     """Return the value of a unit that changes hands now, or of a later delivery, which brings no income."""
-    if not has_income or not place.has(Gate.CLOSE_OUT_VALUES):
+    if not has_income or not block.has(Gate.CLOSE_OUT_VALUES):
         return valuation.price_or_par(asset)
     values = CloseOutValues(valuation.books, valuation.money, valuation.dated_price_or_par)
-    return values.unit_value(asset, Entitlement(place.time_ms))
+    return values.unit_value(asset, Entitlement(block.time_ms))
 
 
 def _balance(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     row: ContractRow,
     contract: Contract,
     margin: MarginRow | None,
@@ -258,39 +258,39 @@ def _balance(
 ) -> tuple[Mapping[bytes, int], bool]:
     """Return the balance by asset, signed for the side ``by``, and whether it is a claim to collateral only."""
     if margin is not None:
-        return {margin.terms.money: value_of(books, place, row, margin.terms, contract, today)}, False
-    if place.has(Gate.DEFAULT_BRINGS_NO_GAIN) and contract.terms.contractType not in LOANS:
-        return _derivative_balance(books, place, row, contract, defaulter, today), False
+        return {margin.terms.money: value_of(books, block, row, margin.terms, contract, today)}, False
+    if block.has(Gate.DEFAULT_BRINGS_NO_GAIN) and contract.terms.contractType not in LOANS:
+        return _derivative_balance(books, block, row, contract, defaulter, today), False
     state, balance = State.decode(row.state), row.owed_to_by()
     if not _has_begun(row, contract, state):
         return {}, False
-    outstanding = _outstanding(books, place, row, contract, today, state.time // DAY)
+    outstanding = _outstanding(books, block, row, contract, today, state.time // DAY)
     if len({each.payer for each in row.owed}) < 2 or _loans_of(contract, state):
         balance.update(outstanding)
         return balance, False
     if not defaulter:
         return {}, False
     sign = 1 if defaulter == row.terms.other else -1
-    if (net := _net(books, place, row, contract, balance, today)) is not None:
+    if (net := _net(books, block, row, contract, balance, today)) is not None:
         return {money: sign * max(0, sign * amount) for money, amount in net.items()}, False
     return {asset: amount for asset, amount in balance.items() if sign * amount > 0}, True
 
 
 def _derivative_balance(
-    books: Books, place: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes, today: int
+    books: Books, block: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes, today: int
 ) -> Mapping[bytes, int]:
     """Return what has accrued, plus the rest of the contract unless that is worth something to the defaulter."""
 
     def net(amounts: Mapping[bytes, int]) -> Mapping[bytes, int]:
         amounts = {asset: amount for asset, amount in sorted(amounts.items()) if amount}
-        return (_net(books, place, row, contract, amounts, today) if _is_exchange(amounts) else None) or amounts
+        return (_net(books, block, row, contract, amounts, today) if _is_exchange(amounts) else None) or amounts
 
     state, accrued, rest = State.decode(row.state), Counter[bytes](), row.owed_to_by()
-    outstanding = _outstanding(books, place, row, contract, today, state.time // DAY)
+    outstanding = _outstanding(books, block, row, contract, today, state.time // DAY)
     if _has_begun(row, contract, state) and (_loans_of(contract, state) or not _is_exchange(rest)):
         accrued.update(rest)
         accrued.update(outstanding)
-    remaining = _remaining(books, place, row, contract, defaulter, today)
+    remaining = _remaining(books, block, row, contract, defaulter, today)
     rest.update(outstanding if remaining is None else remaining)
     rest.subtract(accrued)
     loss, sign = net(rest), 1 if defaulter == row.terms.other else -1
@@ -320,7 +320,7 @@ class _Flat(Observed):
 
 
 def _remaining(
-    books: Books, place: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes, today: int
+    books: Books, block: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes, today: int
 ) -> Counter[bytes] | None:
     """Return the sum of the future payments at today's values, signed for the side ``by``.
 
@@ -339,24 +339,24 @@ def _remaining(
             raise
         return None
     amounts = {asset: round(Fraction(amount, unit_of(books, asset))) for asset, amount in sorted(exact.items())}
-    return row.in_present_units(books, amounts, place)
+    return row.in_present_units(books, amounts, block)
 
 
 def _net(
-    books: Books, place: BlockContext, row: ContractRow, contract: Contract, amounts: Mapping[bytes, int], today: int
+    books: Books, block: BlockContext, row: ContractRow, contract: Contract, amounts: Mapping[bytes, int], today: int
 ) -> dict[bytes, int] | None:
     """Return the net value of these amounts in the first of their monies in which all have a price; else None."""
-    monies, late = _monies_among(books, place, amounts), {each.asset for each in row.owed}
+    monies, late = _monies_among(books, block, amounts), {each.asset for each in row.owed}
     for money in monies:
-        valuation = valuation_of(books, place, contract, money, today, is_only_money=len(monies) == 1)
-        values = {asset: _unit_value(valuation, place, asset, has_income=asset in late) for asset in amounts}
+        valuation = valuation_of(books, block, contract, money, today, is_only_money=len(monies) == 1)
+        values = {asset: _unit_value(valuation, block, asset, has_income=asset in late) for asset in amounts}
         prices = {asset: value for asset, value in values.items() if value is not None}
         if len(prices) == len(amounts):
             return {money: int(sum(amount * prices[asset] for asset, amount in amounts.items()))}
     return None
 
 
-def _monies_among(books: Books, place: BlockContext, balance: Mapping[bytes, int]) -> list[bytes]:
+def _monies_among(books: Books, block: BlockContext, balance: Mapping[bytes, int]) -> list[bytes]:
     """Return the monies of a balance in which a close-out reads prices. Prices without a currency allow only one."""
     monies = [asset for asset in balance if require_asset(books, asset).kind is AssetKind.MONEY]
-    return sorted(monies) if len(monies) == 1 or place.has(Gate.PRICES_HAVE_CURRENCIES) else []
+    return sorted(monies) if len(monies) == 1 or block.has(Gate.PRICES_HAVE_CURRENCIES) else []

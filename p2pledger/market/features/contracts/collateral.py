@@ -22,13 +22,13 @@ def collateral_of(books: Books, margin: MarginRow, side: bytes) -> Iterator[tupl
             yield asset, units, haircuts[asset]
 
 
-def give_back(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes, most: int) -> None:
+def give_back(books: Books, block: BlockContext, terms: AgreeMargin, side: bytes, most: int) -> None:
     spot = Spot(Bucket.PLEDGED, terms.contract)
     if amount := min(most, amount_in(books, terms.money, side, spot)):
-        move(books, place, Movement(terms.money, side, spot, side, FREE_SPOT, amount, Cause.RETURN, 0))
+        move(books, block, Movement(terms.money, side, spot, side, FREE_SPOT, amount, Cause.RETURN, 0))
 
 
-def is_short_of_margin(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes, amount: int) -> bool:
+def is_short_of_margin(books: Books, block: BlockContext, terms: AgreeMargin, side: bytes, amount: int) -> bool:
     """Try to pledge a side's free money as margin, and return whether that failed by the side's own fault.
 
     A quarantine of the money is not its fault.
@@ -36,8 +36,8 @@ def is_short_of_margin(books: Books, place: BlockContext, terms: AgreeMargin, si
     spot = Spot(Bucket.PLEDGED, terms.contract)
     movement = Movement(terms.money, side, FREE_SPOT, side, spot, amount, Cause.OWNER, 0)
     try:
-        move(books, place, movement)
+        move(books, block, movement)
     except Refused as refusal:
-        return is_at_fault(books, place, movement, refusal)
+        return is_at_fault(books, block, movement, refusal)
     books.put(Pledged, Pledged.key(terms.contract, side, terms.money), Pledged())
     return False

@@ -22,12 +22,12 @@ from p2pledger.primitives.reasons import Reason
 
 
 def admit_contract(
-    books: Books, place: BlockContext, operation: AgreeContract, terms: Terms, events: Sequence[Event]
+    books: Books, block: BlockContext, operation: AgreeContract, terms: Terms, events: Sequence[Event]
 ) -> None:
     """Check a contract as a trade in each asset that it pays in, and count a forward's deliveries against limits."""
-    if not place.has(Gate.TRADES_CHECKED_ALIKE):
+    if not block.has(Gate.TRADES_CHECKED_ALIKE):
         return
-    if any(bonus_gone_ex(books, asset, place.time_ms) for asset in named_assets(terms)):
+    if any(bonus_gone_ex(books, asset, block.time_ms) for asset in named_assets(terms)):
         # Nothing says whether its quantities and prices are of old or of new units.
         raise Refused(Reason.BAD_CONTRACT, "ex a bonus issue: agree it after the record date")
     by, other = operation.by, operation.other
@@ -35,10 +35,10 @@ def admit_contract(
     for event in events:
         if terms.contractType == "FXOUT" and event.type == "MD":
             asset, due_ms = asset_id(event.currency), calendar_of(books, terms).settlement_ms(event.time // DAY)
-            if any(due_ms < action.record_ms for _, action in ex_actions(books, place, asset)):
+            if any(due_ms < action.record_ms for _, action in ex_actions(books, block, asset)):
                 raise Refused(Reason.BAD_CONTRACT, "ex-dividend, but due by the record date: use an instruction")
             sides = (other, by) if event.payoff > 0 else (by, other)
-            claims.judge(books, place, asset, beneficial_owner_of(books, sides[1]))
+            claims.judge(books, block, asset, beneficial_owner_of(books, sides[1]))
             legs.append(TradeLeg(*sides, asset, -(-abs(event.payoff) // unit_of(books, asset))))
-    check_trade(books, place, Trade(legs, dict.fromkeys((by, other), operation.code), Funding.ON_CREDIT))
-    count_usage(books, place, operation.id, legs)
+    check_trade(books, block, Trade(legs, dict.fromkeys((by, other), operation.code), Funding.ON_CREDIT))
+    count_usage(books, block, operation.id, legs)

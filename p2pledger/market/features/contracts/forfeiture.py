@@ -45,7 +45,7 @@ def _lent(books: Books, row: ContractRow, contract: Contract, moment: int) -> tu
 
 def default(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: ContractRow,
     contract: Contract,
@@ -68,8 +68,8 @@ def default(
     if any(taken.get(asset, 0) < claim for asset, claim in claims.items()):
         taken |= {asset: amount for asset, amount in pledged.items() if asset not in claims}
     for asset, amount in taken.items():
-        hand_over(books, place, row, asset, payer, amount)
-    end(books, place, identifier, row, ContractStatus.DEFAULTED, 0)
+        hand_over(books, block, row, asset, payer, amount)
+    end(books, block, identifier, row, ContractStatus.DEFAULTED, 0)
 
 
 def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Contract, day: int) -> int:
@@ -89,21 +89,21 @@ def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: C
 
 
 def close_out(
-    books: Books, place: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, debtor: bytes
+    books: Books, block: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, debtor: bytes
 ) -> None:
     """End a margined contract by default.
 
     The other side gets the contract's value: money first, then eligible assets at their price without haircut. If these
     are not enough, it also gets all other collateral.
     """
-    identifier, today = margin.contract, calendar_of(books, contract.terms).day_of(place.time_ms)
-    valuation = Valuation(books, contract.observed, margin.money, today, rules_version=place.rules_version)
+    identifier, today = margin.contract, calendar_of(books, contract.terms).day_of(block.time_ms)
+    valuation = Valuation(books, contract.observed, margin.money, today, rules_version=block.rules_version)
     claim = exposure_of(books, row, margin, contract, today) * (1 if debtor == row.terms.other else -1)
     pledged = {asset: amount for account, asset, amount in pledges_of(books, identifier) if account == debtor}
     for asset in (margin.money, *(each.asset for each in margin.eligible)):
         units = valuation.units_for(asset, claim, pledged.pop(asset, 0))
         claim -= valuation.worth(asset, units)
-        hand_over(books, place, row, asset, debtor, units)
+        hand_over(books, block, row, asset, debtor, units)
     for asset, amount in pledged.items() if claim > 0 else ():
-        hand_over(books, place, row, asset, debtor, amount)
-    end(books, place, identifier, row, ContractStatus.DEFAULTED, 0)
+        hand_over(books, block, row, asset, debtor, amount)
+    end(books, block, identifier, row, ContractStatus.DEFAULTED, 0)

@@ -37,59 +37,59 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 
 
-def settle_jointly(books: Books, place: BlockContext, row: ContractRow) -> tuple[bool, int]:
+def settle_jointly(books: Books, block: BlockContext, row: ContractRow) -> tuple[bool, int]:
     """Make the covered payments among a late contract and those that fund it. Return whether any were, and the cost.
 
     If so, the tasks of the paid contracts and of this one are due at once.
     """
     if not _is_plain(books, row):
         return False, 0
-    paid, cost = settle_steps(books, place, _step_of(books, place, row), partial(late_contracts, books, place))
+    paid, cost = settle_steps(books, block, _step_of(books, block, row), partial(late_contracts, books, block))
     if paid and row.terms.id not in paid:
-        wake(books, row.terms.id, row, place.time_ms)
+        wake(books, row.terms.id, row, block.time_ms)
     return bool(paid), cost
 
 
 def settle_steps(
-    books: Books, place: BlockContext, first: DueStep, find: Callable[[bytes, bytes], Candidates]
+    books: Books, block: BlockContext, first: DueStep, find: Callable[[bytes, bytes], Candidates]
 ) -> tuple[list[bytes], int]:
     """Make the covered steps among ``first`` and those that fund it. Return their identifiers, and the cost."""
     steps, cost = gather_steps(first, find)
     mark = books.savepoint()
-    group = covered_steps(books, place, steps)[0] if steps[1:] else []
+    group = covered_steps(books, block, steps)[0] if steps[1:] else []
     if all(each is first for each in group):
         return [], cost
     try:
         for each in group:
             each.record()
-        _make(books, place, [movement for each in group for movement in each.movements])
+        _make(books, block, [movement for each in group for movement in each.movements])
     except Refused:
         books.roll_back_to(mark)
         return [], cost
     return [each.id for each in group], cost
 
 
-def late_contracts(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
+def late_contracts(books: Books, block: BlockContext, account: bytes, asset: bytes) -> Candidates:
     def read(identifier: bytes) -> DueStep | None:
         row = require_contract(books, identifier)
         is_queued = books.row(Due, due_key(row.next_ms, DueKind.CONTRACT, identifier)) is not None
-        return _step_of(books, place, row) if is_queued and _is_plain(books, row) else None
+        return _step_of(books, block, row) if is_queued and _is_plain(books, row) else None
 
     for key, _ in books.rows(LateReceipt, LateReceipt.prefix(account, asset)):
         yield key[49:], partial(read, key[49:])
 
 
-def _step_of(books: Books, place: BlockContext, row: ContractRow) -> DueStep:
+def _step_of(books: Books, block: BlockContext, row: ContractRow) -> DueStep:
     def record() -> None:
         due_ms = calendar_of(books, row.decoded_terms()).settlement_ms(row.owed_at // DAY)
-        note_late_income(books, place, row, due_ms)
+        note_late_income(books, block, row, due_ms)
         paid = replace(row, status=ContractStatus.RUNNING, owed=(), deliveries=(), blocked="")
-        wake(books, row.terms.id, paid, place.time_ms)
+        wake(books, row.terms.id, paid, block.time_ms)
 
-    charged, movements = _charged(books, place, row), []
+    charged, movements = _charged(books, block, row), []
     for each in charged.owed:
         terms = each.asset, each.payer, FREE_SPOT, row.other(each.payer), FREE_SPOT, each.total, Cause.OWNER, 0
-        is_outturn = row.is_outturn(books, place, each.asset)
+        is_outturn = row.is_outturn(books, block, each.asset)
         movements.append(Movement(*terms, Purpose(charged, row.terms.id), is_owed=True, is_outturn=is_outturn))
     return DueStep(row.terms.id, movements, record)
 
@@ -102,14 +102,14 @@ def _is_plain(books: Books, row: ContractRow) -> bool:
     return not any(is_blocked(books, x) or has_matured(books, x) or row.is_successor(books, x) for x in assets)
 
 
-def _charged(books: Books, place: BlockContext, row: ContractRow) -> ContractRow:
+def _charged(books: Books, block: BlockContext, row: ContractRow) -> ContractRow:
     terms = row.decoded_terms()
     calendar = calendar_of(books, terms)
     patience = {each.account: patience_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
-    return row.owing(place, with_penalties(books, row, terms, patience))
+    return row.owing(block, with_penalties(books, row, terms, patience))
 
 
-def _make(books: Books, place: BlockContext, movements: list[Movement]) -> None:
+def _make(books: Books, block: BlockContext, movements: list[Movement]) -> None:
     sources = [(each.asset, each.source, each.source_spot) for each in movements]
     targets = [(each.asset, each.target, each.target_spot) for each in movements]
     unpaid = dict(enumerate(each.amount for each in movements))
@@ -120,7 +120,7 @@ def _make(books: Books, place: BlockContext, movements: list[Movement]) -> None:
         while (funding := receipts.get(sources[path[-1]])) is not None and funding not in path:
             path.append(funding)
         if funding is None:
-            move(books, place, replace(movements[path[-1]], amount=unpaid.pop(path[-1])))
+            move(books, block, replace(movements[path[-1]], amount=unpaid.pop(path[-1])))
             continue
         circle = path[path.index(funding) :]
         amount = min(unpaid[at] for at in circle)

@@ -27,21 +27,21 @@ def _is_security(books: Books, asset: bytes) -> bool:
     return require_asset(books, asset).kind is not AssetKind.MONEY
 
 
-def with_deliveries(books: Books, place: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]) -> ContractRow:
+def with_deliveries(books: Books, block: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]) -> ContractRow:
     """Return the row with ``deliveries`` set to the securities among ``amounts``, in the units that the terms count."""
-    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return row
     securities = {asset: amount for asset, amount in amounts.items() if _is_security(books, asset)}
-    return replace(row, deliveries=row.owing(place, securities).owed)
+    return replace(row, deliveries=row.owing(block, securities).owed)
 
 
-def deliveries_of(books: Books, place: BlockContext, row: ContractRow) -> list[Owed]:
+def deliveries_of(books: Books, block: BlockContext, row: ContractRow) -> list[Owed]:
     """Return the securities among the open payments.
 
     A row written under rules version 5 has no ``deliveries``. Its field ``owed`` is read instead, unless a
     reorganisation may have converted those amounts.
     """
-    if row.deliveries or row.basis_ms or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if row.deliveries or row.basis_ms or not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return list(row.deliveries)
     return [each for each in row.owed if _is_security(books, each.asset)]
 
@@ -55,25 +55,25 @@ def _periods(books: Books, row: ContractRow, owed: Owed, from_ms: int) -> Iterat
         from_ms = until_ms
 
 
-def note_late_income(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> None:
+def note_late_income(books: Books, block: BlockContext, row: ContractRow, due_ms: int) -> None:
     """Note the market claims of the open payments, which have just been made."""
     payment, number = sha256(row.terms.id + row.state).digest(), 0
-    for owed in deliveries_of(books, place, row):
+    for owed in deliveries_of(books, block, row):
         for asset, units, from_ms, until_ms in _periods(books, row, owed, due_ms):
             leg = owed.payer, row.other(owed.payer), asset, min(units, U64_MAX)
-            note_held_claims(books, place, payment, number, *leg, from_ms, until_ms)
+            note_held_claims(books, block, payment, number, *leg, from_ms, until_ms)
             number += 1
 
 
-def late_income(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> Counter[bytes]:
+def late_income(books: Books, block: BlockContext, row: ContractRow, due_ms: int) -> Counter[bytes]:
     """Return the income of the record dates that the open deliveries have missed, signed as in ``owed_to_by``."""
     amounts = Counter[bytes]()
-    for owed in deliveries_of(books, place, row) if row.owed else ():
+    for owed in deliveries_of(books, block, row) if row.owed else ():
         receiver = row.other(owed.payer)
         for asset, units, from_ms, until_ms in _periods(books, row, owed, due_ms):
-            missed = Entitlement(from_ms, min(until_ms, place.time_ms))
+            missed = Entitlement(from_ms, min(until_ms, block.time_ms))
             for action in filter(missed.covers, income_actions(books, asset, missed.first_day)):
                 income = action.terms.money, int(units * funded_income(action)), action.record_ms, receiver
-                for each, amount in owed_since(books, place, *income).items():
+                for each, amount in owed_since(books, block, *income).items():
                     amounts[each] += amount if receiver == row.terms.by else -amount
     return amounts

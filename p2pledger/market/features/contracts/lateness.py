@@ -99,13 +99,13 @@ def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
     return refusal.reason in _SHORT and not require_asset(books, asset).flags & _BLOCKED
 
 
-def is_at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bool:
+def is_at_fault(books: Books, block: BlockContext, movement: Movement, refusal: Refused) -> bool:
     """Return whether the payer's shortage is the only obstacle to a refused movement."""
     asset = movement.asset
-    if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+    if not block.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return is_short(books, asset, refusal)
     try:
-        holders.judge_receipt(books, place, movement)
+        holders.judge_receipt(books, block, movement)
     except Refused:
         return False
     return refusal.reason in _SHORT and not is_blocked(books, asset)
@@ -116,7 +116,7 @@ def is_blocked(books: Books, asset: bytes) -> bool:
     return bool(require_asset(books, asset).flags & (_BLOCKED | AssetFlag.INACTIVE))
 
 
-def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool = False) -> int:
+def outage_ms(books: Books, block: BlockContext, due_ms: int, *, has_time: bool = False) -> int:
     """Return the milliseconds since the start of the interruption that delayed a task due at ``due_ms``, or 0.
 
     An interruption is a market-wide stop, or an outage of over an hour.
@@ -124,50 +124,50 @@ def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool 
     ``has_time`` means that the caller's deadline is not imminent. A stop is then ignored for a task that fell due after
     the stop ended. Otherwise each such task would extend the deadline again.
     """
-    if due_ms and not (has_time and due_ms >= resumed_ms(books)) and (lost_ms := stopped_ms(books, place, due_ms)):
-        return max(lost_ms, place.time_ms - due_ms)
-    pauses = pauses_since(books, place, due_ms, RETRY_MS) if delay_ms(books, place, due_ms) else []
-    return place.time_ms - pauses[0].start_ms if pauses else 0
+    if due_ms and not (has_time and due_ms >= resumed_ms(books)) and (lost_ms := stopped_ms(books, block, due_ms)):
+        return max(lost_ms, block.time_ms - due_ms)
+    pauses = pauses_since(books, block, due_ms, RETRY_MS) if delay_ms(books, block, due_ms) else []
+    return block.time_ms - pauses[0].start_ms if pauses else 0
 
 
-def lost_by_calls_ms(books: Books, place: BlockContext, calls: Calls, due_ms: int) -> int:
+def lost_by_calls_ms(books: Books, block: BlockContext, calls: Calls, due_ms: int) -> int:
     """Return the length of the interruption that postpones open margin calls, whose valuation was due at ``due_ms``."""
     deadlines = [call.deadline_ms for call in calls if not call.is_overdue]
     if not deadlines:
         return 0
-    return outage_ms(books, place, due_ms, has_time=min(deadlines) >= resumed_ms(books) + CURE_MS)
+    return outage_ms(books, block, due_ms, has_time=min(deadlines) >= resumed_ms(books) + CURE_MS)
 
 
-def delay_ms(books: Books, place: BlockContext, due_ms: int) -> int:
+def delay_ms(books: Books, block: BlockContext, due_ms: int) -> int:
     """Return the delay of a task due at ``due_ms``, in milliseconds, if it exceeds an hour or there is a backlog.
 
     Otherwise return 0.
     """
-    if not due_ms or not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+    if not due_ms or not block.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return 0
-    late_ms = max(0, place.time_ms - due_ms)
-    if lost_ms := stopped_ms(books, place, due_ms):
+    late_ms = max(0, block.time_ms - due_ms)
+    if lost_ms := stopped_ms(books, block, due_ms):
         return max(lost_ms, late_ms)
     return late_ms if late_ms > RETRY_MS or backlog_of(books) is not None else 0
 
 
-def start_clocks(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
+def start_clocks(books: Books, block: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
     """Start both sides' lateness clocks for a new payment. A side that was late with the previous one keeps that
     delay.
     """
     before = {each.account: each.time_ms for each in row.clocks}
     clocks = [
-        Clock(side, max(due_ms, before.get(side, 0)), outage_ms(books, place, due_ms) > 0)
+        Clock(side, max(due_ms, before.get(side, 0)), outage_ms(books, block, due_ms) > 0)
         for side in (row.terms.by, row.terms.other)
     ]
-    return replace(row, clocks=tuple(clocks), tried_ms=place.time_ms)
+    return replace(row, clocks=tuple(clocks), tried_ms=block.time_ms)
 
 
-def advance_clocks(books: Books, place: BlockContext, row: ContractRow) -> ContractRow:
+def advance_clocks(books: Books, block: BlockContext, row: ContractRow) -> ContractRow:
     """Advance the running lateness clocks by the time since the last attempt to pay, less the delay of this attempt."""
-    lost_ms = outage_ms(books, place, row.next_ms)
-    run_ms = max(0, place.time_ms - row.tried_ms - delay_ms(books, place, row.next_ms))
+    lost_ms = outage_ms(books, block, row.next_ms)
+    run_ms = max(0, block.time_ms - row.tried_ms - delay_ms(books, block, row.next_ms))
     clocks = [
         each if each.is_stopped else Clock(each.account, each.time_ms + run_ms, lost_ms > 0) for each in row.clocks
     ]
-    return replace(row, clocks=tuple(clocks), tried_ms=place.time_ms)
+    return replace(row, clocks=tuple(clocks), tried_ms=block.time_ms)

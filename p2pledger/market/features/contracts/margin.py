@@ -88,10 +88,10 @@ class AgreeMarginRule:
         yield terms.by
         yield terms.other
 
-    def execute(self, books: Books, operation: AgreeMargin, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: AgreeMargin, block: BlockContext) -> None:
         agreed = require_contract(books, operation.contract).terms
         for account in (agreed.by, agreed.other):
-            permissions.require(books, place, account, operation.code)
+            permissions.require(books, block, account, operation.code)
         terms, money = Terms.decode(agreed.terms), operation.money
         paid_in = (terms.settlementCurrency,) if terms.settlementCurrency else (terms.currency, terms.currency2)
         if require_asset(books, money).kind is not AssetKind.MONEY or asset_text(money) not in paid_in:
@@ -107,62 +107,62 @@ class AgreeMarginRule:
         if len({money, *(each.asset for each in operation.eligible)}) <= len(operation.eligible):
             raise Refused(Reason.BAD_CONTRACT, "an asset is eligible twice")
         before = books.row(MarginRow, MarginRow.key(operation.contract))
-        wake_margin(books, MarginRow(operation, before.next_ms if before else 0), place.time_ms)
+        wake_margin(books, MarginRow(operation, before.next_ms if before else 0), block.time_ms)
 
 
-def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
+def call_margin(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: values a contract and adjusts its collateral."""
     row, margin = require_contract(books, reference), books.row(MarginRow, MarginRow.key(reference))
     assert margin is not None, "margin is due that nobody has agreed on"
-    if place.has(Gate.MARGIN_CALLS):
-        margin, adjust = _postpone(books, place, row, margin), _adjust
+    if block.has(Gate.MARGIN_CALLS):
+        margin, adjust = _postpone(books, block, row, margin), _adjust
     else:
-        margin, adjust = legacy_margin.postpone_default(books, place, margin), legacy_margin.replace_call
+        margin, adjust = legacy_margin.postpone_default(books, block, margin), legacy_margin.replace_call
     contract, mark = None, books.savepoint()
     try:
-        contract = row.contract(books, place)
-        adjust(books, place, row, replace(margin, untold="", blocked=""), contract)
-    except faults_of_terms(place) as error:
+        contract = row.contract(books, block)
+        adjust(books, block, row, replace(margin, untold="", blocked=""), contract)
+    except faults_of_terms(block) as error:
         books.roll_back_to(mark)
         untold = error.what if isinstance(error, InvalidInput) and error.code == "not_observed" else ""
-        wake_margin(books, replace(margin, untold=untold), place.time_ms + RETRY_MS)
+        wake_margin(books, replace(margin, untold=untold), block.time_ms + RETRY_MS)
     return cost_of(contract)
 
 
-def _postpone(books: Books, place: BlockContext, row: ContractRow, margin: MarginRow) -> MarginRow:
+def _postpone(books: Books, block: BlockContext, row: ContractRow, margin: MarginRow) -> MarginRow:
     """Move the deadlines that an outage or a closed day has affected."""
     if not margin.call:
         return margin
     calendar = calendar_of(books, row.decoded_terms())
     calls = margin.open_calls(calendar)
-    lost_ms = lost_by_calls_ms(books, place, calls, margin.next_ms)
-    return margin.with_calls(place, calendar, postpone_calls(calls, calendar, lost_ms, place.time_ms))
+    lost_ms = lost_by_calls_ms(books, block, calls, margin.next_ms)
+    return margin.with_calls(block, calendar, postpone_calls(calls, calendar, lost_ms, block.time_ms))
 
 
-def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginRow, contract: Contract) -> None:
-    terms, calendar, now_ms = margin.terms, calendar_of(books, contract.terms), place.time_ms
+def _adjust(books: Books, block: BlockContext, row: ContractRow, margin: MarginRow, contract: Contract) -> None:
+    terms, calendar, now_ms = margin.terms, calendar_of(books, contract.terms), block.time_ms
     today, next_ms = calendar.day_of(now_ms), calendar.next_settlement_ms(0, now_ms + 1)
     if not calendar.is_business_day(today):
         wake_margin(books, margin, next_ms)
         return
-    exposure = value_of(books, place, row, terms, contract, today)
+    exposure = value_of(books, block, row, terms, contract, today)
     debtor = row.terms.other if exposure > 0 else row.terms.by
-    give_back(books, place, terms, row.other(debtor), U64_MAX)
-    cover, untold = _cover(valuation_of(books, place, contract, terms.money, today, margin.received), margin, debtor)
+    give_back(books, block, terms, row.other(debtor), U64_MAX)
+    cover, untold = _cover(valuation_of(books, block, contract, terms.money, today, margin.received), margin, debtor)
     if cover is None:  # The open calls stand, and no other is made.
         missing = total_of(call for call in margin.calls if call.debtor == debtor)
     else:
         missing = max(0, abs(exposure) - terms.threshold) - cover
     if -missing >= terms.minimum_transfer:
-        give_back(books, place, terms, debtor, -missing)
+        give_back(books, block, terms, debtor, -missing)
     deadline_ms = deadline_on(calendar, day_of(end_of(today * DAY, contract.terms.gracePeriod)), now_ms)
     calls = revalue_calls(margin.calls, debtor, max(0, missing), terms.minimum_transfer, deadline_ms, now_ms)
     for amount in (total_of(calls), overdue_total(calls)):
-        if calls and amount and not is_short_of_margin(books, place, terms, debtor, amount):
+        if calls and amount and not is_short_of_margin(books, block, terms, debtor, amount):
             calls = credit_pledge(calls, debtor, amount)
-    margin = replace(margin.with_calls(place, calendar, calls), untold=untold)
+    margin = replace(margin.with_calls(block, calendar, calls), untold=untold)
     if overdue_total(calls):
-        if blocked := wind_up(books, place, _with_penalties(books, place, row, contract), contract, debtor):
+        if blocked := wind_up(books, block, _with_penalties(books, block, row, contract), contract, debtor):
             wake_margin(books, replace(margin, blocked=blocked), now_ms + RETRY_MS)
     elif calls or untold:
         wake_margin(books, margin, min([now_ms + RETRY_MS, *(call.deadline_ms for call in calls)]))
@@ -191,28 +191,28 @@ def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> tuple[int | 
     return value, untold
 
 
-def _with_penalties(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> ContractRow:
+def _with_penalties(books: Books, block: BlockContext, row: ContractRow, contract: Contract) -> ContractRow:
     """Return the row with the penalties on its late payments, as of the last attempt to pay."""
     if not row.owed or not row.clocks:
         return row
     terms, calendar = contract.terms, calendar_of(books, contract.terms)
     patience = {each.account: patience_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
-    return row.owing(place, with_penalties(books, row, terms, patience))
+    return row.owing(block, with_penalties(books, row, terms, patience))
 
 
-def note_pledge(books: Books, place: BlockContext, row: ContractRow, account: bytes, asset: bytes, units: int) -> None:
+def note_pledge(books: Books, block: BlockContext, row: ContractRow, account: bytes, asset: bytes, units: int) -> None:
     """Credit a pledge to the open margin calls. An asset that is not eligible, or has no fresh price, meets none."""
     margin = books.row(MarginRow, MarginRow.key(row.terms.id))
     if margin is None or not margin.call or asset not in margin.haircuts:
         return
     with suppress(InvalidInput):
-        contract = row.contract(books, place)
+        contract = row.contract(books, block)
         calendar = calendar_of(books, contract.terms)
-        today = calendar.day_of(place.time_ms)
-        valuation = valuation_of(books, place, contract, margin.terms.money, today, margin.received)
+        today = calendar.day_of(block.time_ms)
+        valuation = valuation_of(books, block, contract, margin.terms.money, today, margin.received)
         value = valuation.worth(asset, units, margin.haircuts[asset])
         calls = credit_pledge(margin.open_calls(calendar), account, value)
-        books.put(MarginRow, MarginRow.key(row.terms.id), margin.with_calls(place, calendar, calls))
+        books.put(MarginRow, MarginRow.key(row.terms.id), margin.with_calls(block, calendar, calls))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({AgreeMargin: AgreeMarginRule()})

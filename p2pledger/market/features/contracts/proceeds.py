@@ -19,7 +19,7 @@ from p2pledger.primitives.market.buckets import Bucket
 
 
 def with_proceeds(
-    books: Books, place: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]
+    books: Books, block: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]
 ) -> tuple[Counter[bytes], int, bool]:
     """Replace the units of redeemed bonds that the deliverer no longer has with their redemption money.
 
@@ -34,8 +34,8 @@ def with_proceeds(
         if not has_matured(books, asset):
             continue
         sign, payer = (1, row.terms.other) if amount > 0 else (-1, row.terms.by)
-        if lapse := lapse_of(books, place, asset):
-            value = owed_for(books, place, lapse, abs(found.pop(asset)), row.other(payer))
+        if lapse := lapse_of(books, block, asset):
+            value = owed_for(books, block, lapse, abs(found.pop(asset)), row.other(payer))
             found.update({each: sign * units for each, units in value.items()})
             continue
         held = books.holding(asset, payer).free + amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id))
@@ -45,7 +45,7 @@ def with_proceeds(
             count += 1
             found[asset] -= sign * missing
             proceeds = payable(action.terms, missing)
-            assigned = assign_unpaid(books, place, action, payer, row.other(payer), proceeds)
+            assigned = assign_unpaid(books, block, action, payer, row.other(payer), proceeds)
             found[action.terms.money] += sign * (proceeds - assigned)
             is_assigned |= assigned > 0
     return found, count, is_assigned

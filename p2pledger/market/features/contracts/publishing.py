@@ -36,8 +36,8 @@ from p2pledger.primitives.text.dates import day_text
 _MAX_CORRECTIONS: Final = 8
 
 
-def _validate(books: Books, place: BlockContext, operation: PublishValue | CorrectValue) -> None:
-    permissions.require(books, place, acting_for(books, operation.by), PublishValue.code)
+def _validate(books: Books, block: BlockContext, operation: PublishValue | CorrectValue) -> None:
+    permissions.require(books, block, acting_for(books, operation.by), PublishValue.code)
     value = operation.value
     try:
         is_shortest = value.isascii() and number_text(number_of(value)) == value
@@ -62,19 +62,19 @@ class PublishValueRule:
     def must_sign(self, books: Books, operation: PublishValue) -> Iterator[bytes]:
         yield acting_for(books, operation.by)
 
-    def execute(self, books: Books, operation: PublishValue, place: BlockContext) -> None:
-        _validate(books, place, operation)
+    def execute(self, books: Books, operation: PublishValue, block: BlockContext) -> None:
+        _validate(books, block, operation)
         publisher, name, day = operation.by, operation.name, operation.day
         key = published_key(publisher, name, day)
         if (earlier := books.row(PublishedValue, key)) is not None:
             raise Refused(Reason.IDENTIFIER_USED, rule=f"for that day {earlier.value} was published")
-        currency, assets = "", assets_named(name) if place.has(Gate.PRICES_HAVE_CURRENCIES) else []
+        currency, assets = "", assets_named(name) if block.has(Gate.PRICES_HAVE_CURRENCIES) else []
         if len(assets) == 2:
             list_pair(books, publisher, *assets)
         elif assets:  # A series keeps its currency when the ledger gets a second one.
             previous = newest_value(books, series_of(publisher, name), day - 1)
             currency = implied_currency(books, assets[0], previous.currency if previous else "")
-        time_ms = place.time_ms if place.has(Gate.FIXINGS_KEEP_THEIR_TIME) else 0
+        time_ms = block.time_ms if block.has(Gate.FIXINGS_KEEP_THEIR_TIME) else 0
         books.put(PublishedValue, key, PublishedValue(name, day, operation.value, time_ms, currency))
 
 
@@ -92,9 +92,9 @@ class CorrectValueRule:
     def must_sign(self, books: Books, operation: CorrectValue) -> Iterator[bytes]:
         yield acting_for(books, operation.by)
 
-    def execute(self, books: Books, operation: CorrectValue, place: BlockContext) -> None:
-        permissions.require(books, place, acting_for(books, operation.by), operation.code)
-        _validate(books, place, operation)
+    def execute(self, books: Books, operation: CorrectValue, block: BlockContext) -> None:
+        permissions.require(books, block, acting_for(books, operation.by), operation.code)
+        _validate(books, block, operation)
         key = published_key(operation.by, operation.name, operation.day)
         if (row := books.row(PublishedValue, key)) is None:
             raise Refused(Reason.BAD_CONTRACT, "no value of that name was published for that day")
@@ -103,9 +103,9 @@ class CorrectValueRule:
         if len(row.superseded) == _MAX_CORRECTIONS:
             raise Refused(Reason.BAD_CONTRACT, f"a value takes at most {_MAX_CORRECTIONS} corrections")
         superseded = (*row.superseded, Superseded(row.value, row.published_ms, operation.reason))
-        row = replace(row, value=operation.value, published_ms=place.time_ms, superseded=superseded)
+        row = replace(row, value=operation.value, published_ms=block.time_ms, superseded=superseded)
         books.put(PublishedValue, key, row)
-        note_correction(books, place)
+        note_correction(books, block)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -25,12 +25,12 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
 
-def _accept_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: MarginRow) -> None:
+def _accept_outturns(books: Books, block: BlockContext, change: Change, key: bytes, row: MarginRow) -> None:
     received = with_outturns(books, change, row.terms.money, row.terms.eligible, row.received)
     books.put(MarginRow, key, replace(row, received=received))
 
 
-def _list_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: Pledged) -> None:
+def _list_outturns(books: Books, block: BlockContext, change: Change, key: bytes, row: Pledged) -> None:
     """Record the outturns of collateral as pledged before they arrive.
 
     Otherwise a valuation, a default or the end of the contract could miss them.
@@ -38,11 +38,11 @@ def _list_outturns(books: Books, place: BlockContext, change: Change, key: bytes
     if key[65:81] == change.asset:
         for asset in change.others:
             books.put(
-                Pledged, Pledged.key(key[1:33], key[33:65], asset), Pledged(place.has(Gate.CLAIMS_FOLLOW_OUTTURNS))
+                Pledged, Pledged.key(key[1:33], key[33:65], asset), Pledged(block.has(Gate.CLAIMS_FOLLOW_OUTTURNS))
             )
 
 
-def _unlist_empty(books: Books, place: BlockContext, change: Change, key: bytes, row: Pledged) -> None:
+def _unlist_empty(books: Books, block: BlockContext, change: Change, key: bytes, row: Pledged) -> None:
     if key[65:81] == change.asset:
         contract, account = key[1:33], key[33:65]
         present = change.in_spot(books, account, Spot(Bucket.PLEDGED, contract))
@@ -50,18 +50,18 @@ def _unlist_empty(books: Books, place: BlockContext, change: Change, key: bytes,
             books.put(Pledged, Pledged.key(contract, account, asset), None)
 
 
-def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: ContractRow) -> None:
+def _follow(books: Books, block: BlockContext, change: Change, key: bytes, row: ContractRow) -> None:
     if row.ended_ms:
         return
     if change.asset in named_assets(row.decoded_terms()):
-        basis_ms = old_units_until_ms(books, change.asset, place.time_ms) - 1
+        basis_ms = old_units_until_ms(books, change.asset, block.time_ms) - 1
         row = replace(row, basis_ms=min(row.basis_ms or basis_ms, basis_ms))
     rescale_usage(books, key[1:33], change.asset, change.kept)
     owed: Counter[bytes] = row.owed_to_by()
     if units := owed.pop(change.asset, 0):
-        outturn = owed_for(books, place, change, abs(units), row.terms.by if units > 0 else row.terms.other)
+        outturn = owed_for(books, block, change, abs(units), row.terms.by if units > 0 else row.terms.other)
         owed.update({asset: each if units > 0 else -each for asset, each in outturn.items()})
-        row = row.owing(place, owed)
+        row = row.owing(block, owed)
         forget_late_receipts(books, row.terms.id)
     books.put(ContractRow, key, row)
 

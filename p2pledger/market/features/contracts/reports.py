@@ -86,7 +86,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
             amount = abs(state.notional) * 10 ** read.decimals(asset) // ONE
             lent = {asset: amount}
             if read.books.asset(asset):
-                lent = row.in_present_units(read.books, lent, read.place)
+                lent = row.in_present_units(read.books, lent, read.block)
             yield from (Receivable(lender, row.other(lender), each, "loans", units) for each, units in lent.items())
 
 
@@ -117,7 +117,7 @@ def _known_payments(read: Reading, row: ContractRow) -> tuple[list[tuple[bytes, 
     found: list[tuple[bytes, Event]] = []
     try:
         terms, state = Terms.decode(row.terms.terms), State.decode(row.state)
-        progress = row.known_progress(read.books, read.place)
+        progress = row.known_progress(read.books, read.block)
         contract = _pending(read.books, terms, row.state, row.exercised, row.rules_version, Observed(), progress)
         with suppress(InvalidInput):
             return [(asset_id(event.currency), event) for event in contract.project(state) if event.payoff], True
@@ -145,7 +145,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
         sign = direction(accounts, row.terms.by, row.terms.other)
         for asset, event in payments:
             amount = (event.payoff * 10 ** read.decimals(asset) + ONE // 2) // ONE
-            for each, units in row.in_present_units(books, {asset: amount}, read.place).items():
+            for each, units in row.in_present_units(books, {asset: amount}, read.block).items():
                 yield CashFlow(each, event.time // DAY, sign * units, "contract")
         margin = books.row(MarginRow, MarginRow.key(identifier))
         calls = [(each.payer, each.asset, each.total) for each in margin.call] if margin else []

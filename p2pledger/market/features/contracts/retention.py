@@ -43,7 +43,7 @@ def _contract_finished_ms(books: Books, key: bytes, row: ContractRow) -> int | N
     return row.ended_ms or None
 
 
-def _retire_contract(books: Books, place: BlockContext, key: bytes, row: ContractRow) -> int:
+def _retire_contract(books: Books, block: BlockContext, key: bytes, row: ContractRow) -> int:
     identifier, cost = key[1:33], 3
     for side in (row.terms.by, row.terms.other):
         assets = _assets_owed(books, side)
@@ -54,7 +54,7 @@ def _retire_contract(books: Books, place: BlockContext, key: bytes, row: Contrac
     books.put(ContractRow, key, None)
     for side in (row.terms.by, row.terms.other):
         books.put(ContractOf, ContractOf.key(side, identifier), None)
-    remember(books, place, identifier)
+    remember(books, block, identifier)
     return cost
 
 
@@ -73,7 +73,7 @@ def _value_finished_ms(books: Books, key: bytes, row: PublishedValue) -> int | N
     return kept.day * DAY_MS if kept is not None and kept.day > row.day else None
 
 
-def _retire_value(books: Books, place: BlockContext, key: bytes, row: PublishedValue) -> int:
+def _retire_value(books: Books, block: BlockContext, key: bytes, row: PublishedValue) -> int:
     kept = _oldest_needed(books, key)
     assert kept is not None, "a value retires only when a later one replaces it"
     books.put(PublishedValue, key, None)
@@ -81,10 +81,10 @@ def _retire_value(books: Books, place: BlockContext, key: bytes, row: PublishedV
     return 2
 
 
-def needs_of_contract(books: Books, place: BlockContext, key: bytes, row: ContractRow) -> Iterator[Need]:
+def needs_of_contract(books: Books, block: BlockContext, key: bytes, row: ContractRow) -> Iterator[Need]:
     if not row.ended_ms:
-        yield from needs_of_terms(books, place, row.terms, row.state, row.progress, row.rules_version, row.exercised)
-        deliveries = deliveries_of(books, place, row)
+        yield from needs_of_terms(books, block, row.terms, row.state, row.progress, row.rules_version, row.exercised)
+        deliveries = deliveries_of(books, block, row)
         for owed in (*deliveries, *row.owed) if deliveries else ():
             yield Need(owed.asset, row.owed_at // DAY - 1)  # The calendars of an action and the contract may differ.
 

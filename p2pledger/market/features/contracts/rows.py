@@ -66,8 +66,8 @@ class Owed(SchemaRecord):
         return self.amount + int.from_bytes(self.excess, "big")
 
     @classmethod
-    def of(cls, place: BlockContext, asset: bytes, payer: bytes, total: int) -> Owed:
-        excess = max(0, total - U64_MAX) if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else 0
+    def of(cls, block: BlockContext, asset: bytes, payer: bytes, total: int) -> Owed:
+        excess = max(0, total - U64_MAX) if block.has(Gate.EXACT_CONTRACT_AMOUNTS) else 0
         return cls(asset, payer, min(total, U64_MAX), excess.to_bytes((excess.bit_length() + 7) // 8, "big"))
 
 
@@ -138,22 +138,22 @@ class ContractRow(PartRow):
     signed_ms: Annotated[int, since(7)] = 0
     """The time of the agreement or the exercise, before which no fixing is due."""
 
-    def contract(self, books: Books, place: BlockContext) -> Contract:
+    def contract(self, books: Books, block: BlockContext) -> Contract:
         """Return the contract's terms and pending events under today's calendar.
 
         Raises InvalidInput if they cannot be computed.
         """
         state = State.decode(self.state)
         return resumed(
-            books, place, self.terms, state, self.progress, self.rules_version, self.exercised, self.basis_ms
+            books, block, self.terms, state, self.progress, self.rules_version, self.exercised, self.basis_ms
         )
 
     def in_present_units(
-        self, books: Books, amounts: Mapping[bytes, int], place: BlockContext | None = None
+        self, books: Books, amounts: Mapping[bytes, int], block: BlockContext | None = None
     ) -> Counter[bytes]:
         """Convert amounts from the units of the contract's terms into today's units.
 
-        Lapsed rights are replaced by their value only if ``place`` is given.
+        Lapsed rights are replaced by their value only if ``block`` is given.
         """
         if not self.basis_ms:
             return Counter(amounts)
@@ -161,7 +161,7 @@ class ContractRow(PartRow):
         for asset, amount in amounts.items():
             creditor = self.terms.by if amount > 0 else self.terms.other
             debt = asset, abs(amount), self.basis_ms
-            owed = outturn_since(books, *debt) if place is None else owed_since(books, place, *debt, creditor)
+            owed = outturn_since(books, *debt) if block is None else owed_since(books, block, *debt, creditor)
             for each, units in owed.items():
                 found[each] += units if amount > 0 else -units
         return found
@@ -178,25 +178,25 @@ class ContractRow(PartRow):
             return False
         return any(row.flags & AssetFlag.MATURED for each in named_assets(terms) if (row := books.asset(each)))
 
-    def is_outturn(self, books: Books, place: BlockContext, asset: bytes) -> bool:
+    def is_outturn(self, books: Books, block: BlockContext, asset: bytes) -> bool:
         """Return whether the contract pays in an asset only because of a reorganisation.
 
         Such a payment is exempt from the asset's holder rules. The result is False for an asset that ``is_successor``
         covers.
         """
         return (
-            place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and self._is_unnamed(asset) and not self.is_successor(books, asset)
+            block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and self._is_unnamed(asset) and not self.is_successor(books, asset)
         )
 
-    def known_progress(self, books: Books, place: BlockContext) -> bytes:
+    def known_progress(self, books: Books, block: BlockContext) -> bytes:
         """Return the record of executed events that a projection needs.
 
         A row of rules version 4 has no ``progress``, so compute the one that its next task will store.
         """
-        if self.progress or self.ended_ms or not place.has(Gate.EVENTS_HAPPEN_ONCE):
+        if self.progress or self.ended_ms or not block.has(Gate.EVENTS_HAPPEN_ONCE):
             return self.progress
         try:
-            return recorded_progress(self.contract(books, place), State.decode(self.state))
+            return recorded_progress(self.contract(books, block), State.decode(self.state))
         except FAULTS:
             return b""
 
@@ -211,10 +211,10 @@ class ContractRow(PartRow):
         """Return the open payments by asset: positive if ``by`` receives, negative if it pays."""
         return Counter({each.asset: -each.total if each.payer == self.terms.by else each.total for each in self.owed})
 
-    def owing(self, place: BlockContext, amounts: Mapping[bytes, int]) -> ContractRow:
+    def owing(self, block: BlockContext, amounts: Mapping[bytes, int]) -> ContractRow:
         """Return the row with these open payments, signed as in ``owed_to_by``."""
         owed = [
-            Owed.of(place, asset, self.terms.other if amount > 0 else self.terms.by, abs(amount))
+            Owed.of(block, asset, self.terms.other if amount > 0 else self.terms.by, abs(amount))
             for asset, amount in sorted(amounts.items())
             if amount
         ]
@@ -287,10 +287,10 @@ class MarginRow(PartRow):
         deadline_ms = calendar.cut_off_ms(self.default_day)
         return self.calls or tuple([MarginCall(x.payer, b"", deadline_ms).with_amount(x.total) for x in self.call])
 
-    def with_calls(self, place: BlockContext, calendar: CalendarRow, calls: Calls) -> MarginRow:
+    def with_calls(self, block: BlockContext, calendar: CalendarRow, calls: Calls) -> MarginRow:
         if not calls:
             return replace(self, call=(), default_day=0, calls=())
-        total = Owed.of(place, self.terms.money, calls[0].debtor, total_of(calls))
+        total = Owed.of(block, self.terms.money, calls[0].debtor, total_of(calls))
         return replace(self, call=(total,), default_day=calendar.day_of(calls[0].deadline_ms), calls=calls)
 
 
@@ -357,7 +357,7 @@ def wake_margin(books: Books, margin: MarginRow, time_ms: int) -> None:
 
 
 def end(
-    books: Books, place: BlockContext, identifier: bytes, row: ContractRow, status: ContractStatus, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: ContractRow, status: ContractStatus, operation: int
 ) -> None:
     """End a contract: cancel its scheduled tasks, and release the remaining collateral to its owners."""
     if row.next_ms:
@@ -365,19 +365,19 @@ def end(
     if (margin := books.row(MarginRow, MarginRow.key(identifier))) is not None:
         unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
         books.put(MarginRow, MarginRow.key(identifier), None)
-    count_usage(books, place, identifier, ())
+    count_usage(books, block, identifier, ())
     # End the contract before freeing its units, because a regulatory order may take them then.
-    _put(books, identifier, replace(row, status=status, deliveries=(), next_ms=0, ended_ms=place.time_ms))
+    _put(books, identifier, replace(row, status=status, deliveries=(), next_ms=0, ended_ms=block.time_ms))
     spot = Spot(Bucket.PLEDGED, identifier)
     for account, asset, amount in list(pledges_of(books, identifier)):
         books.put(Pledged, Pledged.key(identifier, account, asset), None)
         if amount:
-            move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
+            move(books, block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
 
 
 def hand_over(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     row: ContractRow,
     asset: bytes,
     payer: bytes,
@@ -387,6 +387,6 @@ def hand_over(
     """Move pledged units to the other side, or refuse. Without a ``purpose``, statements show a close-out."""
     if amount:
         spot, payee = Spot(Bucket.PLEDGED, row.terms.id), row.other(payer)
-        cause = Cause.OWNER if place.has(Gate.COLLATERAL_MEETS_GUARDS) else Cause.SETTLEMENT
+        cause = Cause.OWNER if block.has(Gate.COLLATERAL_MEETS_GUARDS) else Cause.SETTLEMENT
         route, is_outturn = (payer, spot, payee, FREE_SPOT), is_pledged_outturn(books, row.terms.id, payer, asset)
-        move(books, place, Movement(asset, *route, amount, cause, 0, purpose, is_outturn=is_outturn))
+        move(books, block, Movement(asset, *route, amount, cause, 0, purpose, is_outturn=is_outturn))

@@ -93,9 +93,9 @@ class AgreeContractRule:
         yield operation.by
         yield operation.other
 
-    def execute(self, books: Books, operation: AgreeContract, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: AgreeContract, block: BlockContext) -> None:
         for account in (operation.by, operation.other):
-            permissions.require(books, place, account, operation.code)
+            permissions.require(books, block, account, operation.code)
         if operation.by == operation.other:
             raise Refused(Reason.SAME_ACCOUNT)
         for account in (operation.other, *operation.publishers):
@@ -104,28 +104,28 @@ class AgreeContractRule:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, operation.id)
         with judging_terms():
-            terms = Terms.decode(operation.terms, place.rules_version)
+            terms = Terms.decode(operation.terms, block.rules_version)
             if terms.contractType not in _TYPES:
                 raise _refused(f"the ledger executes no {terms.contractType}")
             require_few_events(terms)
-            contract = running(books, operation, rules_version=place.rules_version)
-            events = _require_sound(books, operation, contract, place)
-            admit_contract(books, place, operation, terms, events)
-            begin(books, operation, contract, place)
+            contract = running(books, operation, rules_version=block.rules_version)
+            events = _require_sound(books, operation, contract, block)
+            admit_contract(books, block, operation, terms, events)
+            begin(books, operation, contract, block)
 
 
-def _require_sound(books: Books, operation: AgreeContract, contract: Contract, place: BlockContext) -> list[Event]:
+def _require_sound(books: Books, operation: AgreeContract, contract: Contract, block: BlockContext) -> list[Event]:
     """Refuse terms that the ledger cannot execute, and return the events of their trial run."""
     terms = contract.terms
     if terms.gracePeriod is None:
         raise _refused("gracePeriod is missing: how long may a payer be short?")
-    for asset in named_assets(terms, without="contractID") if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else ():
+    for asset in named_assets(terms, without="contractID") if block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else ():
         if books.asset(asset) is not None and has_matured(books, asset):
             raise _refused(f"{asset_text(asset)} has matured")
     first = contract.due_after(contract.beginning())
     if first is None:
         raise _refused("nothing is due")
-    if first // DAY < calendar_of(books, terms).day_of(place.time_ms):
+    if first // DAY < calendar_of(books, terms).day_of(block.time_ms):
         raise _refused("statusDate: something was due before today")
     return require_runs(books, operation, contract)
 
@@ -145,10 +145,10 @@ class SecureContractRule:
     def must_sign(self, books: Books, operation: SecureContract) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SecureContract, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SecureContract, block: BlockContext) -> None:
         identifier, account, asset, amount = operation.contract, operation.by, operation.asset, operation.amount
         row = require_contract(books, identifier)
-        permissions.require(books, place, account, operation.code, asset=asset, amount=amount)
+        permissions.require(books, block, account, operation.code, asset=asset, amount=amount)
         _require_side(row, account)
         pledged = {(owner, each) for owner, each, _ in pledges_of(books, identifier)}
         if len(pledged | {(account, asset)}) > _MOST_PLEDGES:
@@ -157,11 +157,11 @@ class SecureContractRule:
         spot, key, judged = Spot(Bucket.PLEDGED, identifier), Pledged.key(identifier, account, asset), amount
         if (books.row(Pledged, key) or Pledged()).is_outturn:  # It ends that exemption, so the outturns must pass too.
             judged += amount_in(books, asset, account, spot)
-        holders.judge(books, place, asset, holder_of(books, row.other(account)), judged, holder_of(books, account))
-        move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
+        holders.judge(books, block, asset, holder_of(books, row.other(account)), judged, holder_of(books, account))
+        move(books, block, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
         books.put(Pledged, key, Pledged())
-        if place.has(Gate.MARGIN_CALLS):
-            note_pledge(books, place, row, account, asset, amount)
+        if block.has(Gate.MARGIN_CALLS):
+            note_pledge(books, block, row, account, asset, amount)
 
 
 class ReleaseCollateralRule:
@@ -177,14 +177,14 @@ class ReleaseCollateralRule:
     def must_sign(self, books: Books, operation: ReleaseCollateral) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ReleaseCollateral, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ReleaseCollateral, block: BlockContext) -> None:
         identifier, asset, amount = operation.contract, operation.asset, operation.amount
         row = require_contract(books, identifier)
-        permissions.require(books, place, operation.by, operation.code, asset=asset, amount=amount)
+        permissions.require(books, block, operation.by, operation.code, asset=asset, amount=amount)
         _require_side(row, operation.by)
         require_amount(amount)
         owner, spot = row.other(operation.by), Spot(Bucket.PLEDGED, identifier)
-        move(books, place, Movement(asset, owner, spot, owner, FREE_SPOT, amount, Cause.RETURN, operation.code))
+        move(books, block, Movement(asset, owner, spot, owner, FREE_SPOT, amount, Cause.RETURN, operation.code))
 
 
 class ExerciseContractRule:
@@ -201,9 +201,9 @@ class ExerciseContractRule:
     def must_sign(self, books: Books, operation: ExerciseContract) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ExerciseContract, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ExerciseContract, block: BlockContext) -> None:
         row = require_contract(books, operation.contract)
-        permissions.require(books, place, operation.by, operation.code)
+        permissions.require(books, block, operation.by, operation.code)
         terms = Terms.decode(row.terms.terms)
         is_option = terms.contractType == "OPTNS" and terms.optionExerciseType != "E"
         if not (is_option or terms.contractType == "CLM"):
@@ -212,15 +212,15 @@ class ExerciseContractRule:
             raise Refused(Reason.NOT_PERMITTED, rule="the lender, or the buyer of the option")
         if row.exercised or row.status is not ContractStatus.RUNNING:
             raise _refused("the right was used" if row.exercised else "a payment is open")
-        day = calendar_of(books, terms).day_of(place.time_ms)
+        day = calendar_of(books, terms).day_of(block.time_ms)
         # A stop or a missing price keeps a contract running after that date.
-        if terms.maturityDate and day * DAY > terms.maturityDate and place.has(Gate.RIGHTS_END_AT_MATURITY):
+        if terms.maturityDate and day * DAY > terms.maturityDate and block.has(Gate.RIGHTS_END_AT_MATURITY):
             raise _refused("its maturity date has passed")
         exercised = max(day * DAY, State.decode(row.state).time + 1)
         if exercised <= ((terms.purchaseDate if is_option else terms.initialExchangeDate) or 0):
             raise _refused("nothing was lent or bought yet")
-        row = replace(row, exercised=exercised, signed_ms=recorded_time(place, row.terms))
-        wake(books, operation.contract, row, place.time_ms)
+        row = replace(row, exercised=exercised, signed_ms=recorded_time(block, row.terms))
+        wake(books, operation.contract, row, block.time_ms)
 
 
 class EndContractRule:
@@ -238,11 +238,11 @@ class EndContractRule:
         yield terms.by
         yield terms.other
 
-    def execute(self, books: Books, operation: EndContract, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: EndContract, block: BlockContext) -> None:
         row = require_contract(books, operation.contract)
         for account in (row.terms.by, row.terms.other):
-            permissions.require(books, place, account, operation.code)
-        end(books, place, operation.contract, row, ContractStatus.DISSOLVED, operation.code)
+            permissions.require(books, block, account, operation.code)
+        end(books, block, operation.contract, row, ContractStatus.DISSOLVED, operation.code)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -91,9 +91,9 @@ def named_assets(terms: Terms, without: str = "") -> list[bytes]:
     return [asset_id(name) for name in sorted(set(ASSET_NAME.findall(repr(written))))]
 
 
-def recorded_rules(place: BlockContext) -> int:
+def recorded_rules(block: BlockContext) -> int:
     """Return the rules version to store in a new contract or bond; 0 before ``Gate.CONTRACTS_KEEP_THEIR_RULES``."""
-    return place.rules_version if place.has(Gate.CONTRACTS_KEEP_THEIR_RULES) else 0
+    return block.rules_version if block.has(Gate.CONTRACTS_KEEP_THEIR_RULES) else 0
 
 
 def running(
@@ -144,7 +144,7 @@ def running(
 
 def resumed(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     agreed: AgreeContract | ServiceBond,
     state: State,
     progress: bytes,
@@ -153,7 +153,7 @@ def resumed(
     basis_ms: int = 0,
 ) -> Contract:
     """Build the ``Contract`` for a stored state, with exactly the events still pending (``contracts/progress.py``)."""
-    if not place.has(Gate.EVENTS_HAPPEN_ONCE):
+    if not block.has(Gate.EVENTS_HAPPEN_ONCE):
         return running(books, agreed, exercised, state.time, rules_version)
 
     def build(select: Select | None) -> Contract:
@@ -212,13 +212,13 @@ def next_ms(books: Books, contract: Contract, state: State) -> int | None:
     return calendar.time_ms(day, second // 60) + second % 60 * 1_000
 
 
-def recorded_time(place: BlockContext, agreed: AgreeContract | ServiceBond) -> int:
+def recorded_time(block: BlockContext, agreed: AgreeContract | ServiceBond) -> int:
     """Return the ``signed_ms`` to store in a contract or bond; 0 if no fixing depends on it."""
-    return place.time_ms if agreed.publishers and place.has(Gate.FIXINGS_KEEP_THEIR_TIME) else 0
+    return block.time_ms if agreed.publishers and block.has(Gate.FIXINGS_KEEP_THEIR_TIME) else 0
 
 
 def fix_next(
-    place: BlockContext, contract: Contract, state: State, signed_ms: int, step: Callable[[Contract, State], T]
+    block: BlockContext, contract: Contract, state: State, signed_ms: int, step: Callable[[Contract, State], T]
 ) -> T:
     """Apply ``step`` with the values as published when the next event was due, or at its first hourly retry with all.
 
@@ -226,19 +226,19 @@ def fix_next(
     """
     published = contract.observed
     assert isinstance(published, Published), "the contract is on the ledger"
-    if published.books is None or not published.publishers or not place.has(Gate.FIXINGS_KEEP_THEIR_TIME):
+    if published.books is None or not published.publishers or not block.has(Gate.FIXINGS_KEEP_THEIR_TIME):
         return step(contract, state)
     due_ms = max(next_ms(published.books, contract, state) or 0, signed_ms + 1)
 
     def retry_ms(published_ms: int) -> int:
         return published_ms + RETRY_MS - (published_ms - due_ms) % RETRY_MS
 
-    return published.fix(lambda fixed: step(contract.observing(fixed), state), due_ms, place.time_ms, retry_ms)
+    return published.fix(lambda fixed: step(contract.observing(fixed), state), due_ms, block.time_ms, retry_ms)
 
 
 def needs_of_terms(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     agreed: AgreeContract | ServiceBond,
     encoded_state: bytes,
     progress: bytes,
@@ -250,7 +250,7 @@ def needs_of_terms(
         return
     state = State.decode(encoded_state)
     try:
-        contract = resumed(books, place, agreed, state, progress, rules_version, exercised)
+        contract = resumed(books, block, agreed, state, progress, rules_version, exercised)
         day = _first_day(contract, state)
         if contract.terms.settlementCurrency:  # A close-out converts at the rate of the last event.
             day = min(day, state.time // DAY)
@@ -282,12 +282,12 @@ def end_of(moment: int, period: Cycle | None) -> int:
         return MONTHS[-1] * DAY
 
 
-def faults_of_terms(place: BlockContext) -> tuple[type[Exception], ...]:
+def faults_of_terms(block: BlockContext) -> tuple[type[Exception], ...]:
     """Return the exception types which mean that accepted terms cannot be computed.
 
     Any other exception is a bug, and parks the task.
     """
-    return (InvalidInput,) if place.has(Gate.FAULTS_END_NO_CONTRACT) else FAULTS
+    return (InvalidInput,) if block.has(Gate.FAULTS_END_NO_CONTRACT) else FAULTS
 
 
 @contextmanager

@@ -106,7 +106,7 @@ def _line(read: Reading, identifier: bytes, row: ContractRow) -> ContractLine:
         ),
         _next(read, row),
         row.rules_version,
-        row.known_progress(read.books, read.place),
+        row.known_progress(read.books, read.block),
     )
 
 
@@ -181,12 +181,12 @@ def next_step(read: Reading, row: ContractRow) -> tuple[str, set[bytes], str]:
             f"{read.labels.asset(each.asset)}"
             for each in row.owed
         )
-        if any(lapse_of(read.books, read.place, each.asset) for each in row.owed):
+        if any(lapse_of(read.books, read.block, each.asset) for each in row.owed):
             owed += "; the lapsed rights are valued when the depository publishes their last price"
         late = {each.account for each in row.clocks if not each.is_stopped}
         return operation, late or {each.payer for each in row.owed}, f"{owed}; {again}{_deadlines(read, row)}"
     try:
-        row.contract(read.books, read.place).step(State.decode(row.state))
+        row.contract(read.books, read.block).step(State.decode(row.state))
     except UnnamedValue as error:
         text = f"{error.what} from the terms, so no payment can be calculated; both sides have to end the contract"
         return "end_contract", {row.terms.by, row.terms.other}, text

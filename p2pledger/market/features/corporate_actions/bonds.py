@@ -133,44 +133,44 @@ class ServiceBondRule:
     def must_sign(self, books: Books, operation: ServiceBond) -> Iterator[bytes]:
         yield from servicing.issuer_and_keeper(books, operation)
 
-    def execute(self, books: Books, operation: ServiceBond, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ServiceBond, block: BlockContext) -> None:
         asset = operation.asset
-        permissions.require(books, place, operation.by, operation.code, asset=asset)
+        permissions.require(books, block, operation.by, operation.code, asset=asset)
         servicing.require_issuer(books, operation)
         require_amount(operation.per)
         for publisher in operation.publishers:
             require_account(books, publisher)
         servicing.require_redeemable(books, asset)
         with judging_terms():
-            first = _require_sound(books, operation, place).beginning()
+            first = _require_sound(books, operation, block).beginning()
             state = first.encode()
-            progress = recorded_progress(resumed(books, place, operation, first, b"", place.rules_version), first)
-        servicing.withdraw_drawn(books, place, asset, operation.code)
+            progress = recorded_progress(resumed(books, block, operation, first, b"", block.rules_version), first)
+        servicing.withdraw_drawn(books, block, asset, operation.code)
         before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
-        before = replace(before, divisor=0, signed_ms=recorded_time(place, operation))
+        before = replace(before, divisor=0, signed_ms=recorded_time(block, operation))
         _wake(
             books,
-            place,
+            block,
             replace(
-                before, terms=operation, state=state, untold="", rules_version=recorded_rules(place), progress=progress
+                before, terms=operation, state=state, untold="", rules_version=recorded_rules(block), progress=progress
             ),
-            place.time_ms,
+            block.time_ms,
         )
 
 
-def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) -> Contract:
-    terms = effective_terms(Terms.decode(operation.terms, place.rules_version), place.rules_version)
-    if terms.contractType != "PAM" and not place.has(Gate.AMORTISING_BONDS):
+def _require_sound(books: Books, operation: ServiceBond, block: BlockContext) -> Contract:
+    terms = effective_terms(Terms.decode(operation.terms, block.rules_version), block.rules_version)
+    if terms.contractType != "PAM" and not block.has(Gate.AMORTISING_BONDS):
         raise Refused(Reason.BAD_CONTRACT, f"a bond is a PAM, and no {terms.contractType}")
     if terms.contractType not in _TYPES:
         raise Refused(Reason.BAD_CONTRACT, f"a bond is one of {', '.join(_TYPES)}")
     if terms.contractType == "LAX" and "INC" in terms.arrayIncreaseDecrease:
         raise Refused(Reason.BAD_CONTRACT, "arrayIncreaseDecrease: holders of a bond pay nothing in")
-    for name in _NOT_OF_BONDS + (_NO_PENALTY if place.has(Gate.CONTRACT_TERMS_APPLY) else ()):
+    for name in _NOT_OF_BONDS + (_NO_PENALTY if block.has(Gate.CONTRACT_TERMS_APPLY) else ()):
         if getattr(terms, name):
             raise Refused(Reason.BAD_CONTRACT, f"a bond has no {name}")
     require_few_events(terms)
-    contract = running(books, operation, rules_version=place.rules_version)
+    contract = running(books, operation, rules_version=block.rules_version)
     first = next((due.time for due in contract.agenda if due.type in _PAYMENTS), None)
     if first is None:
         raise Refused(Reason.BAD_CONTRACT, "nothing is due")
@@ -183,7 +183,7 @@ def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) ->
         each.is_drawn and each.status is not ActionStatus.ANNOUNCED and each.terms.payment_day >= first // DAY
         for each in _open_actions(books, operation.asset)
     )
-    if is_recorded or _record_day(calendar, operation, first // DAY) < calendar.day_of(place.time_ms):
+    if is_recorded or _record_day(calendar, operation, first // DAY) < calendar.day_of(block.time_ms):
         raise Refused(Reason.BAD_CONTRACT, "statusDate: the first record day has ended")
     return contract
 
@@ -200,7 +200,7 @@ def _record_day(calendar: CalendarRow, terms: ServiceBond, day: int) -> int:
     return day
 
 
-def _wake(books: Books, place: BlockContext, row: BondRow, time_ms: int) -> None:
+def _wake(books: Books, block: BlockContext, row: BondRow, time_ms: int) -> None:
     """Write a bond's row, and reschedule its task for this time; 0 for never."""
     reference = row.terms.asset + bytes(16)
     unschedule(books, row.next_ms, DueKind.BOND, reference)
@@ -209,7 +209,7 @@ def _wake(books: Books, place: BlockContext, row: BondRow, time_ms: int) -> None
     if row.timer_ms:
         books.put(RecordDay, timer_key(row.timer_ms, reference), None)
     timer_ms = 0
-    if time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
+    if time_ms and block.has(Gate.EVENTS_IN_DATE_ORDER):
         calendar = calendar_of(books, Terms.decode(row.terms.terms, row.rules_version or row.terms.rules_version))
         timer_ms = calendar.time_ms(calendar.day_of(time_ms) + 1, 0)
     books.put(BondRow, BondRow.key(row.terms.asset), replace(row, next_ms=time_ms, timer_ms=timer_ms))
@@ -226,55 +226,55 @@ def is_bond_timer(identifier: bytes) -> bool:
     return not any(identifier[16:])
 
 
-def service_late_bond(books: Books, place: BlockContext, reference: bytes) -> int:
+def service_late_bond(books: Books, block: BlockContext, reference: bytes) -> int:
     """Run a bond's overdue task because its timer was reached.
 
     Do nothing while a reorganisation converts the bond: the timer is set again when the register reopens.
     """
-    return 1 if reference[:16] in converting_assets(books) else service_bond(books, place, reference, is_late=True)
+    return 1 if reference[:16] in converting_assets(books) else service_bond(books, block, reference, is_late=True)
 
 
-def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late: bool = False) -> int:
+def service_bond(books: Books, block: BlockContext, reference: bytes, *, is_late: bool = False) -> int:
     """Scheduled task: fixes a bond's next rate, or announces its next payment."""
     asset = reference[:16]
     row = books.row(BondRow, BondRow.key(asset))
     assert row is not None, "a bond is due that has no terms"
-    as_of = replace(place, time_ms=row.next_ms) if is_late else place
+    as_of = replace(block, time_ms=row.next_ms) if is_late else block
     is_called = is_matured = bool(require_asset(books, asset).flags & AssetFlag.MATURED)
     calls = (each for each in _open_actions(books, asset) if each.terms.kind is ActionKind.REDEMPTION)
-    if place.has(Gate.EVENTS_IN_DATE_ORDER) and (call := next(calls, None)) is not None:
+    if block.has(Gate.EVENTS_IN_DATE_ORDER) and (call := next(calls, None)) is not None:
         # Either the call or this task may be late. A merger may also have ended the bond before its call.
         is_called = call.record_ms <= as_of.time_ms or (is_matured and call.status is ActionStatus.ANNOUNCED)
     if is_called:
-        _wake(books, place, row, 0 if is_matured else place.time_ms + RETRY_MS)  # A parked call can be withdrawn.
+        _wake(books, block, row, 0 if is_matured else block.time_ms + RETRY_MS)  # A parked call can be withdrawn.
         return 1
     if not servicing.has_room(books, asset):
-        _wake(books, place, row, place.time_ms + RETRY_MS)
+        _wake(books, block, row, block.time_ms + RETRY_MS)
         return 1
     contract, mark = None, books.savepoint()
     try:
         state = State.decode(row.state)
-        contract = resumed(books, place, row.terms, state, row.progress, row.rules_version)
+        contract = resumed(books, block, row.terms, state, row.progress, row.rules_version)
         row = replace(row, progress=recorded_progress(contract, state))
         _go_on(books, as_of, replace(row, untold=""), contract)
-    except faults_of_terms(place) as error:
+    except faults_of_terms(block) as error:
         books.roll_back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
-            _wake(books, place, replace(row, untold=error.what), place.time_ms + RETRY_MS)
+            _wake(books, block, replace(row, untold=error.what), block.time_ms + RETRY_MS)
         # The trial run succeeded when the terms were signed, but with other values and another calendar.
-        elif place.has(Gate.CONTRACT_AMOUNTS_FIT):
-            _wake(books, place, replace(row, untold=STALLED), place.time_ms + DAY_MS)
+        elif block.has(Gate.CONTRACT_AMOUNTS_FIT):
+            _wake(books, block, replace(row, untold=STALLED), block.time_ms + DAY_MS)
         else:
-            _wake(books, place, row, 0)
+            _wake(books, block, row, 0)
     return cost_of(contract)
 
 
-def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) -> None:
+def _go_on(books: Books, block: BlockContext, row: BondRow, contract: Contract) -> None:
     """Process the bond's next event if it is due, and schedule the task again."""
     state, calendar = State.decode(row.state), calendar_of(books, contract.terms)
     ahead = [due for due in contract.agenda if (due.time, due.rank) > (state.time, state.rank) and due.type]
     if not ahead:
-        _wake(books, place, row, 0)
+        _wake(books, block, row, 0)
         return
     if ahead[0].type in FIXINGS:
         from_ms = next_ms(books, contract, state) or 0
@@ -286,16 +286,16 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
         each.terms.kind is ActionKind.REDEMPTION for each in _open_actions(books, row.terms.asset)
     ):
         # The bond is called. It waits, since the call can still be withdrawn.
-        from_ms = max(from_ms, calendar.next_settlement_ms(0, place.time_ms + 1))
-    if from_ms <= place.time_ms and (done := fix_next(place, contract, state, row.signed_ms, next_event)):
+        from_ms = max(from_ms, calendar.next_settlement_ms(0, block.time_ms + 1))
+    if from_ms <= block.time_ms and (done := fix_next(block, contract, state, row.signed_ms, next_event)):
         event, state, is_payment = done
         row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
         if is_payment:
-            action = action_for(books, place, row, calendar, event)
+            action = action_for(books, block, row, calendar, event)
             if books.row(ActionRow, ActionRow.key(action.terms.id)) is None:
                 servicing.announce(books, action)
             row = replace(row, announced=row.announced + 1)
-    _wake(books, place, row, max(from_ms, place.time_ms))
+    _wake(books, block, row, max(from_ms, block.time_ms))
 
 
 def next_event(contract: Contract, state: State) -> tuple[Event, State, bool] | None:
@@ -310,15 +310,15 @@ def next_event(contract: Contract, state: State) -> tuple[Event, State, bool] | 
     return event._replace(payoff=max(0, contract.sign * event.payoff)), state, is_payment
 
 
-def action_for(books: Books, place: BlockContext, row: BondRow, calendar: CalendarRow, event: Event) -> ActionRow:
+def action_for(books: Books, block: BlockContext, row: BondRow, calendar: CalendarRow, event: Event) -> ActionRow:
     """Return the corporate action that pays an event."""
     terms, kind, money = row.terms, _PAYMENTS[event.type], asset_id(event.currency)
     # A payoff is cut after 18 decimals. The nearest small fraction restores the exact one: a third, times 3, is 1.
     exact = Fraction(event.payoff * (row.divisor or 1), unit_of(books, money))
-    if exact > U64_MAX and place.has(Gate.CONTRACT_AMOUNTS_FIT):
+    if exact > U64_MAX and block.has(Gate.CONTRACT_AMOUNTS_FIT):
         raise InvalidInput(STALLED, code="bad_contract")
     amount = exact.limit_denominator(max(1, min(_FINEST, U64_MAX // max(terms.per, int(exact) + 1))))
-    record_day = max(_record_day(calendar, terms, event.time // DAY), calendar.day_of(place.time_ms))
+    record_day = max(_record_day(calendar, terms, event.time // DAY), calendar.day_of(block.time_ms))
     action = AnnounceAction(
         terms.by,
         hashlib.sha256(terms.asset + row.announced.to_bytes(8, "big")).digest()[:16],

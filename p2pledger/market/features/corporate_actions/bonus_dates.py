@@ -23,14 +23,14 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 from p2pledger.primitives.reasons import Reason
 
 
-def admit_ex_date(books: Books, place: BlockContext, terms: AnnounceReorganisation, action: ActionRow) -> None:
+def admit_ex_date(books: Books, block: BlockContext, terms: AnnounceReorganisation, action: ActionRow) -> None:
     """Validate the ex-date of a reorganisation that has been written, and make trades follow it."""
     asset = terms.asset
     _require(terms.kind is ReorganisationKind.STOCK_DIVIDEND, "only a stock dividend has an ex-date")
     _require(terms.ex_day <= terms.record_day + 1, "the ex-date is more than a day after the record date")
     if not terms.has_ex_period:
         return
-    _require(action.ex_ms > place.time_ms, "the ex-date has begun")
+    _require(action.ex_ms > block.time_ms, "the ex-date has begun")
     _require(not is_restricted(books, asset), "a bonus issue of a restricted share has no ex-date")
     _require(pending_bonus(books, asset) is None, "another bonus issue with an ex-date must end first")
     for key, _ in books.rows(Involved, Involved.prefix(asset)):
@@ -41,7 +41,7 @@ def admit_ex_date(books: Books, place: BlockContext, terms: AnnounceReorganisati
         _require_in_order(require_action(books, identifier), action)
     books.put(PendingBonus, PendingBonus.key(asset), PendingBonus(action.ex_ms, terms))
     set_claim_days(books, asset)
-    watch_ex_dates(books, place, asset)
+    watch_ex_dates(books, block, asset)
 
 
 def require_before_bonus(books: Books, asset: bytes, time_ms: int) -> None:

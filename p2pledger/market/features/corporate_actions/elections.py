@@ -52,12 +52,12 @@ class ElectRule:
     def must_sign(self, books: Books, operation: Elect) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: Elect, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Elect, block: BlockContext) -> None:
         account, asset, units, option = operation.by, operation.asset, operation.units, operation.option
-        permissions.require(books, place, account, operation.code, asset=asset, amount=units)
+        permissions.require(books, block, account, operation.code, asset=asset, amount=units)
         action = require_action(books, operation.action)
         terms = require_reorganisation(books, operation.action).terms
-        if action.status > ActionStatus.RECORDED or place.time_ms >= elections_end_ms(books, action):
+        if action.status > ActionStatus.RECORDED or block.time_ms >= elections_end_ms(books, action):
             raise Refused(Reason.ACTION_CLOSED, "the time for elections has ended")
         _require(asset == terms.asset, "the action concerns another asset")
         _require(terms.is_elective and option <= terms.options, "the action has no such option")
@@ -65,10 +65,10 @@ class ElectRule:
         earlier = books.row(Election, Election.key(election_id(terms.id, account, option)))
         _require(bool(units) or earlier is not None, "there is no election to withdraw")
         if earlier is not None:
-            return_election(books, place, earlier, operation.code)
+            return_election(books, block, earlier, operation.code)
         if units:
             has_prior_right = terms.is_mandatory or (earlier is not None and units <= earlier.units)
-            _elect(books, place, Change(books, terms, 0, option), operation, has_prior_right=has_prior_right)
+            _elect(books, block, Change(books, terms, 0, option), operation, has_prior_right=has_prior_right)
 
 
 def _require(is_met: bool, reason: str) -> None:
@@ -76,7 +76,7 @@ def _require(is_met: bool, reason: str) -> None:
         raise Refused(Reason.BAD_ELECTION, reason)
 
 
-def _elect(books: Books, place: BlockContext, change: Change, operation: Elect, *, has_prior_right: bool) -> None:
+def _elect(books: Books, block: BlockContext, change: Change, operation: Elect, *, has_prior_right: bool) -> None:
     account, terms, units = operation.by, change.terms, operation.units
     outturn = change.outturn(units)
     _require(bool(outturn), "so few units bring nothing")
@@ -84,25 +84,25 @@ def _elect(books: Books, place: BlockContext, change: Change, operation: Elect, 
     if max(paid, *outturn.values()) > U64_MAX:
         raise Refused(Reason.OVERFLOW)
     for asset, amount in outturn.items():
-        if place.has(Gate.ONE_COMMIT_POINT):
+        if block.has(Gate.ONE_COMMIT_POINT):
             credit = Movement(
                 asset, terms.by, Spot(Bucket.PAID_IN, terms.id), account, FREE_SPOT, amount, Cause.OWNER, 0
             )
-            require_movable(books, place, credit, has_prior_right=has_prior_right)
+            require_movable(books, block, credit, has_prior_right=has_prior_right)
         else:
-            holders.judge(books, place, asset, beneficial_owner_of(books, account), amount, holder_of(books, terms.by))
+            holders.judge(books, block, asset, beneficial_owner_of(books, account), amount, holder_of(books, terms.by))
         holders.promise(books, asset, account, amount)  # Later elections and transfers must leave room for it.
     row = Election(terms.id, account, operation.option, units, paid)
     legs = [TradeLeg(account, UNKNOWN_COUNTERPARTY, *each) for each in _deposits(terms, row)]
     legs += [TradeLeg(UNKNOWN_COUNTERPARTY, account, *each) for each in outturn.items()]
-    check_trade(books, place, Trade(legs, {account: operation.code}))
+    check_trade(books, block, Trade(legs, {account: operation.code}))
     spot = election_spot(row)
     for asset, amount in _deposits(terms, row):
         route, purpose = (account, FREE_SPOT, account, spot), Purpose(row, terms.id)
-        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code, purpose))
-    if paid and place.has(Gate.ONE_COMMIT_POINT):
+        move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation.code, purpose))
+    if paid and block.has(Gate.ONE_COMMIT_POINT):
         payment = Movement(terms.money, account, spot, terms.by, FREE_SPOT, paid, Cause.OWNER, 0)
-        require_movable(books, place, payment, has_prior_right=True)  # A freeze of the holder voids the election later.
+        require_movable(books, block, payment, has_prior_right=True)  # A freeze of the holder voids the election later.
     books.put(Election, Election.key(spot.reference), row)
     _count(books, row, units)
 
@@ -126,7 +126,7 @@ def _withdraw_promises(books: Books, change: Change, row: Election) -> None:
         holders.withdraw(books, asset, row.account, amount)
 
 
-def return_election(books: Books, place: BlockContext, row: Election, operation: int = 0, kept: int = 0) -> None:
+def return_election(books: Books, block: BlockContext, row: Election, operation: int = 0, kept: int = 0) -> None:
     """Delete an election, or reduce it to ``kept`` units, and free the other units and their money."""
     spot, account, terms = election_spot(row), row.account, require_reorganisation(books, row.action).terms
     change = Change(books, terms, 0, row.option)
@@ -138,18 +138,18 @@ def return_election(books: Books, place: BlockContext, row: Election, operation:
         holders.promise(books, asset, account, amount)
     for asset, amount in _deposits(terms, replace(row, units=row.units - kept, paid=row.paid - rest.paid)):
         purpose = Purpose(row, row.action)
-        move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation, purpose))
+        move(books, block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation, purpose))
 
 
-def withdraw_for_order(books: Books, place: BlockContext, reference: bytes) -> None:
+def withdraw_for_order(books: Books, block: BlockContext, reference: bytes) -> None:
     """End an election from which a regulatory order takes units."""
     row = books.row(Election, Election.key(reference))
     assert row is not None, "units are set aside for an election that has ended"
     require_asset(books, require_reorganisation(books, row.action).terms.asset)
-    return_election(books, place, row, Order.code)
+    return_election(books, block, row, Order.code)
 
 
-def reduce_for_order(books: Books, place: BlockContext, reference: bytes, asset: bytes, amount: int) -> bool:
+def reduce_for_order(books: Books, block: BlockContext, reference: bytes, asset: bytes, amount: int) -> bool:
     """Reduce an election by the units that a regulatory order takes. Return False if it must be withdrawn whole
     instead.
 
@@ -157,36 +157,36 @@ def reduce_for_order(books: Books, place: BlockContext, reference: bytes, asset:
     """
     row = books.row(Election, Election.key(reference))
     assert row is not None, "units are set aside for an election that has ended"
-    if not place.has(Gate.EVENTS_IN_DATE_ORDER) or place.time_ms < require_action(books, row.action).record_ms:
+    if not block.has(Gate.EVENTS_IN_DATE_ORDER) or block.time_ms < require_action(books, row.action).record_ms:
         return False
     change = Change(books, require_reorganisation(books, row.action).terms, 0, row.option)
     if asset == change.asset:
         kept = row.units - amount
     else:  # The most units whose outturn the remaining money buys.
         kept = ceil(((row.paid - amount) // change.price + 1) / change.parts[0].ratio) - 1
-    return_election(books, place, row, Order.code, kept if change.outturn(kept) else 0)
+    return_election(books, block, row, Order.code, kept if change.outturn(kept) else 0)
     return True
 
 
-def is_frozen(books: Books, place: BlockContext, terms: AnnounceReorganisation, row: Election) -> bool:
+def is_frozen(books: Books, block: BlockContext, terms: AnnounceReorganisation, row: Election) -> bool:
     """Return whether a regulatory order holds any of an election's units or money.
 
     From rules version 6 on, an order that came after the record date follows the outturns instead, as it would have if
     the reorganisation had been on time.
     """
-    spot, is_ordered = election_spot(row), place.has(Gate.EVENTS_IN_DATE_ORDER)
-    held = (each for asset, _ in _deposits(terms, row) for each in holds_on(books, place, asset, row.account, spot))
+    spot, is_ordered = election_spot(row), block.has(Gate.EVENTS_IN_DATE_ORDER)
+    held = (each for asset, _ in _deposits(terms, row) for each in holds_on(books, block, asset, row.account, spot))
     orders = (books.row(OrderRow, each.order) for each in held)
     return any(x and not (is_ordered and x.entered_ms >= require_action(books, terms.id).record_ms) for x in orders)
 
 
-def settle_election(books: Books, place: BlockContext, change: Change, row: Election, accepted: int) -> None:
+def settle_election(books: Books, block: BlockContext, change: Change, row: Election, accepted: int) -> None:
     """Exchange the accepted units of an election for their outturns, and return the rest."""
     terms, spot, account = change.terms, election_spot(row), row.account
     books.put(Election, Election.key(spot.reference), None)
     _withdraw_promises(books, change, row)
     purpose = Purpose(Booking(terms, accepted, 0), change.id)
-    held = holds_on_election(books, place, terms.asset, account, spot) if place.has(Gate.EVENTS_IN_DATE_ORDER) else {}
+    held = holds_on_election(books, block, terms.asset, account, spot) if block.has(Gate.EVENTS_IN_DATE_ORDER) else {}
     is_sold = terms.kind is ReorganisationKind.TENDER
     for asset, target, amount, cause in (
         (terms.asset, terms.by if is_sold else None, accepted, Cause.SETTLEMENT if is_sold else Cause.REDEMPTION),
@@ -195,7 +195,7 @@ def settle_election(books: Books, place: BlockContext, change: Change, row: Elec
     ):
         if amount:
             why = Purpose(row, change.id) if cause is Cause.RETURN else purpose
-            force(books, place, Movement(asset, account, spot, target, FREE_SPOT, amount, cause, 0, why))
+            force(books, block, Movement(asset, account, spot, target, FREE_SPOT, amount, cause, 0, why))
     credits = change.credits(accepted)
-    pay_credits(books, place, change, Position(account, FREE_SPOT, accepted), credits)
-    follow_election(books, place, account, held, row.units, accepted, credits)
+    pay_credits(books, block, change, Position(account, FREE_SPOT, accepted), credits)
+    follow_election(books, block, account, held, row.units, accepted, credits)

@@ -43,9 +43,9 @@ payments or conversions, which take a validator about as long as the block's con
 """
 
 
-def cost_of(place: BlockContext, holders: int, each: int) -> int:
+def cost_of(block: BlockContext, holders: int, each: int) -> int:
     """Return the cost of a batch of holders, which never exceeds the budget of a block."""
-    return min(holders * each, place.spec.parameters.due_per_block) if place.has(Gate.WEIGHTED_HOLDERS) else holders
+    return min(holders * each, block.spec.parameters.due_per_block) if block.has(Gate.WEIGHTED_HOLDERS) else holders
 
 
 def record_next(books: Books, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:
@@ -76,7 +76,7 @@ def record_next(books: Books, identifier: bytes, row: ActionRow, limit: int) -> 
     return row, count
 
 
-def pay_next(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:
+def pay_next(books: Books, block: BlockContext, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:
     """Pay an action's next holders, after ``paid_to``. Return the action, for the caller to store, and the number of
     holders.
     """
@@ -89,7 +89,7 @@ def pay_next(books: Books, place: BlockContext, identifier: bytes, row: ActionRo
         for key, entitled in batch:
             amount = entitlement(terms, entitled, is_exact=bool(row.total))
             books.put(Entitled, key, replace(entitled, got=min(amount + entitled.for_customers, U64_MAX)))
-            row = pay_out(books, place, identifier, row, key[33:65], entitled.customer, amount)
+            row = pay_out(books, block, identifier, row, key[33:65], entitled.customer, amount)
         if batch:
             row = replace(row, paid_to=batch[-1][0][33:])
         return len(batch)

@@ -150,19 +150,19 @@ def is_held(books: Books, identifier: bytes, row: ActionRow) -> bool:
     return any(earlier_events(books, identifier, row))
 
 
-def _passed(books: Books, place: BlockContext, asset: bytes) -> list[tuple[bytes, ActionRow]]:
+def _passed(books: Books, block: BlockContext, asset: bytes) -> list[tuple[bytes, ActionRow]]:
     actions = _actions_in(books, asset)
-    return [(at, row) for at, row in actions if row.status is ActionStatus.ANNOUNCED and row.record_ms <= place.time_ms]
+    return [(at, row) for at, row in actions if row.status is ActionStatus.ANNOUNCED and row.record_ms <= block.time_ms]
 
 
-def update_closure(books: Books, place: BlockContext, asset: bytes) -> None:
+def update_closure(books: Books, block: BlockContext, asset: bytes) -> None:
     """Keep a security's register closed from its first held record date on, and reopen it if there is none."""
     before = books.row(Closure, Closure.key(asset))
     if before is not None and not before.is_held:
         return
     held = [
         event_position(books, identifier, row)
-        for identifier, row in _passed(books, place, asset)
+        for identifier, row in _passed(books, block, asset)
         if row.terms.asset == asset and (before is not None or not has_timer(books, identifier, row))
     ]
     closure = None
@@ -182,29 +182,29 @@ def put_closure(books: Books, asset: bytes, closure: Closure | None) -> None:
     set_asset_flag(books, asset, AssetFlag.CLOSED, closure is not None)
 
 
-def release(books: Books, place: BlockContext, asset: bytes) -> None:
+def release(books: Books, block: BlockContext, asset: bytes) -> None:
     """Restore the timers of a security's held record dates, because one of its events has ended or no longer blocks
     them.
     """
-    if not place.has(Gate.EVENTS_IN_DATE_ORDER):
+    if not block.has(Gate.EVENTS_IN_DATE_ORDER):
         return
-    for identifier, row in _passed(books, place, asset):
+    for identifier, row in _passed(books, block, asset):
         if not is_parked(books, identifier, row):
             books.put(RecordDay, timer_key(row.record_ms, identifier), RecordDay())
             schedule_resumption(books, asset)  # This also asks an idle network for a block.
-    update_closure(books, place, asset)
+    update_closure(books, block, asset)
 
 
-def release_if_free(books: Books, place: BlockContext, asset: bytes) -> None:
+def release_if_free(books: Books, block: BlockContext, asset: bytes) -> None:
     """Restore the timers of a closed register if one of its held record dates has nothing left to wait for.
 
     That happens after a deferred seizure, for example.
     """
     closure = books.row(Closure, Closure.key(asset))
-    for identifier, row in _passed(books, place, asset) if closure and closure.is_held else ():
+    for identifier, row in _passed(books, block, asset) if closure and closure.is_held else ():
         has_turn = has_timer(books, identifier, row) or is_parked(books, identifier, row)
         if row.terms.kind is not ActionKind.REORGANISATION and not has_turn and not is_held(books, identifier, row):
             # Its timer is served at the start of the next block, for which an idle network has to be asked.
-            schedule(books, place.time_ms + 1, DueKind.RESUME_TASKS, asset.ljust(32, b"\0"))
-            return release(books, place, asset)
+            schedule(books, block.time_ms + 1, DueKind.RESUME_TASKS, asset.ljust(32, b"\0"))
+            return release(books, block, asset)
     return None

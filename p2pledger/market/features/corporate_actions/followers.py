@@ -32,13 +32,13 @@ _ROWS_PER_COST: Final = 32
 """The number of skipped rows that cost as much as one row that a follower visits."""
 
 
-def _followers_of(catalogue: Catalogue, place: BlockContext, stage: Stage) -> list[Follower[Any]]:
+def _followers_of(catalogue: Catalogue, block: BlockContext, stage: Stage) -> list[Follower[Any]]:
     """Return the followers that update other features' rows in one stage of a reorganisation.
 
     Those of later rules versions come last, because an upgrade may take effect in the middle of a stage.
     """
     followers = (each for each in catalogue.reorganisation if isinstance(each, Follower) and each.stage is stage)
-    in_force = (each for each in followers if each.gate is None or place.has(each.gate))
+    in_force = (each for each in followers if each.gate is None or block.has(each.gate))
     return sorted(in_force, key=lambda each: each.gate.since if each.gate else 0)
 
 
@@ -48,12 +48,12 @@ def _index_for(catalogue: Catalogue, kind: type[Row], prefix: bytes) -> Index[An
 
 
 def _candidates(
-    catalogue: Catalogue, books: Books, place: BlockContext, follower: Follower[Any], row: Reorganisation, limit: int
+    catalogue: Catalogue, books: Books, block: BlockContext, follower: Follower[Any], row: Reorganisation, limit: int
 ) -> Generator[tuple[bytes, bytes], None, None]:
     """Yield the next encoded rows that a follower must visit. Use an index by asset if there is one, else scan all
     rows.
     """
-    kind, asset, parent = follower.row, row.terms.asset, place.parent
+    kind, asset, parent = follower.row, row.terms.asset, block.parent
     prefix = follower.prefix(asset) if follower.prefix else kind.prefix() if issubclass(kind, PartRow) else b""
     index = None if asset in prefix else _index_for(catalogue, kind, prefix)
     if index and parent is not None and isinstance(books, TaskBooks) and is_complete(Books(parent), index.gate):
@@ -64,20 +64,20 @@ def _candidates(
         yield from books.scan_stored(kind.table, prefix, row.after or None, limit)
 
 
-def run_followers(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
+def run_followers(catalogue: Catalogue, books: Books, block: BlockContext, row: Reorganisation) -> Progress:
     """Visit the next rows of the current follower that name the asset."""
-    followers = _followers_of(catalogue, place, Stage[row.step.name])
+    followers = _followers_of(catalogue, block, Stage[row.step.name])
     if row.follower >= len(followers):
         return next_step(row), 1
-    follower, change, budget = followers[row.follower], Change(books, row.terms, row.circulating), page_size(place)
+    follower, change, budget = followers[row.follower], Change(books, row.terms, row.circulating), page_size(block)
     kind, asset, limit = follower.row, change.asset, budget if follower.prefix else budget * _ROWS_PER_COST
     name, after, spent, read = asset_text(asset).encode(), row.after, 0, 0
-    with closing(_candidates(catalogue, books, place, follower, row, limit)) as candidates:
+    with closing(_candidates(catalogue, books, block, follower, row, limit)) as candidates:
         for key, stored in candidates:
             names_asset = follower.prefix is not None or asset in key or asset in stored or name in stored
             if names_asset and not change.is_skipped(books, kind, key):
                 spent += 1
-                if (found := books.row(kind, key)) is not None and follower.visit(books, place, change, key, found):
+                if (found := books.row(kind, key)) is not None and follower.visit(books, block, change, key, found):
                     return replace(row, after=after), budget
             after, read = key, read + 1
             if spent and (spent := max(spent, books.rows_written() // 4)) >= budget:

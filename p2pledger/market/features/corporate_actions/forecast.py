@@ -41,14 +41,14 @@ def unannounced_actions(read: Reading, asset: bytes) -> tuple[list[ActionRow], b
     found: list[ActionRow] = []
     try:
         state = State.decode(row.state)
-        contract = resumed(books, read.place, row.terms, state, row.progress, row.rules_version)
+        contract = resumed(books, read.block, row.terms, state, row.progress, row.rules_version)
         calendar = calendar_of(books, contract.terms)
         while step := next_event(contract, state):
             event, state, is_payment = step
             if event.type in FIXINGS:
                 return found, False
             if is_payment:
-                action = action_for(books, read.place, row, calendar, event)
+                action = action_for(books, read.block, row, calendar, event)
                 if redeemed_day and (event.type == "MD" or action.terms.record_day >= redeemed_day):
                     break  # The bond is called.
                 found.append(action)
@@ -79,7 +79,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
                 yield UnknownFlows(asset, "bond")
 
     def flow(row: ActionRow, amount: int, source: str, earliest_day: int = 0) -> CashFlow:
-        is_overdue = not row.ended_ms and bool(row.missing) and not row.total and row.pay_ms <= read.place.time_ms
+        is_overdue = not row.ended_ms and bool(row.missing) and not row.total and row.pay_ms <= read.block.time_ms
         own_calendar = require_calendar(books, row.terms.calendar)
         planned = own_calendar.day_of(row.pay_ms)
         following, _ = own_calendar.moved_on(planned)  # The payment date may have been closed at short notice.
@@ -132,7 +132,7 @@ def still_to_pay(read: Reading, forecast: UnitsForecast, row: ActionRow, account
     Before the record date it is an estimate.
     """
     if row.terms.kind is ActionKind.REDEMPTION or row.status < ActionStatus.RECORDED:
-        own = (each for each in accounts if is_own_account(read.books, read.place, row.terms, each))
+        own = (each for each in accounts if is_own_account(read.books, read.block, row.terms, each))
         return payable(row.terms, forecast.supply() - sum(map(forecast.held, own)))
     return row.total_due - int.from_bytes(row.served, "big") if row.total else row.due - row.paid
 

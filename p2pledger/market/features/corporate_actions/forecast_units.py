@@ -51,7 +51,7 @@ class UnitsForecast:
         self.action = action
         """The action, with its terms restated for the forecast units."""
         for _, change in self.earlier:
-            self.action = after_split(read.place, change, self.action) if change else self.action
+            self.action = after_split(read.block, change, self.action) if change else self.action
 
     def held(self, account: bytes) -> int:
         """Return the units that an account will hold after the earlier reorganisations."""
@@ -81,7 +81,7 @@ class UnitsForecast:
 
     def claimed(self, units: int) -> int:
         """Return the units that a market claim on the action will count, for a trade of ``units`` today."""
-        return self.traded(self._asset, units) if self._read.place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else units
+        return self.traded(self._asset, units) if self._read.block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else units
 
     def supply(self) -> int:
         """Return the units that will be in circulation after the earlier reorganisations.

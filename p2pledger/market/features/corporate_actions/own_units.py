@@ -35,10 +35,10 @@ from p2pledger.primitives.frozen_records import replace
 _ACCOUNTS_PER_COST: Final = 8
 
 
-def exclude_own_units(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> tuple[ActionRow, int]:
+def exclude_own_units(books: Books, block: BlockContext, identifier: bytes, row: ActionRow) -> tuple[ActionRow, int]:
     """Record the issuer's accounts without units. Return the action, for the caller to store, and the cost."""
     terms, accounts = row.terms, [row.terms.by]
-    if terms.kind.has_ex_date and place.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
+    if terms.kind.has_ex_date and block.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
         company = holder_of(books, terms.by)
         accounts += [*live_accounts_of(books, company), *sub_accounts_of(books, company)]
         accounts += (key[:32] for key in islice(key_parts(books.state, SHARES, company, b""), MOST_ACCOUNTS))
@@ -46,7 +46,7 @@ def exclude_own_units(books: Books, place: BlockContext, identifier: bytes, row:
             if is_omnibus(books, account):
                 row = _exclude_pooled(books, identifier, row, account, company)
     for account in accounts:
-        if books.holding(terms.asset, account).total and is_own_account(books, place, terms, account):
+        if books.holding(terms.asset, account).total and is_own_account(books, block, terms, account):
             row = write_down(books, identifier, row, account, 0)
     return row, len(accounts) // _ACCOUNTS_PER_COST
 
@@ -63,11 +63,11 @@ def _exclude_pooled(books: Books, identifier: bytes, row: ActionRow, omnibus: by
     return write_down(books, identifier, row, omnibus, 0, company) if share else row
 
 
-def cancel_own_bonds(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
+def cancel_own_bonds(books: Books, block: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
     """Destroy the paying account's free bonds in a due redemption. Return the action, for the caller to store."""
     asset, issuer = row.terms.asset, row.terms.by
-    if not is_own_account(books, place, row.terms, issuer) or not (units := disposable(books, place, asset, issuer)):
+    if not is_own_account(books, block, row.terms, issuer) or not (units := disposable(books, block, asset, issuer)):
         return row
     purpose = Purpose(row, identifier)
-    move(books, place, Movement(asset, issuer, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0, purpose))
+    move(books, block, Movement(asset, issuer, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0, purpose))
     return replace(row, due=payment_for(row.terms, circulating(books, asset)))

@@ -27,7 +27,7 @@ from p2pledger.primitives.market.confidential import pooled_asset
 
 
 def pay_out(
-    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, account: bytes, customer: bytes, amount: int
+    books: Books, block: BlockContext, identifier: bytes, row: ActionRow, account: bytes, customer: bytes, amount: int
 ) -> ActionRow:
     """Pay an entitlement, and return the action for the caller to store."""
     terms, payment = row.terms, amount
@@ -38,17 +38,17 @@ def pay_out(
         served = int.from_bytes(row.served, "big")
         payment = (served + amount) * row.paid_in // total - served * row.paid_in // total
         row = replace(row, served=encode_big_integer(served + amount))
-        owe(books, place, terms.by, account, terms.money, amount - payment, DebtCause.INCOME, identifier, customer)
+        owe(books, block, terms.by, account, terms.money, amount - payment, DebtCause.INCOME, identifier, customer)
     if asset := pooled_asset(account):
         if terms.kind is ActionKind.REDEMPTION and terms.asset == asset:
             redeem_pool(books, asset, identifier, terms.money, payment)
         else:
-            add_income(books, place, asset, identifier, terms.money, payment, row.record_ms)
+            add_income(books, block, asset, identifier, terms.money, payment, row.record_ms)
     if not payment:
         return row
     spot = Spot(Bucket.PAID_IN, identifier)
     route = terms.by, spot, account, FREE_SPOT
-    move(books, place, Movement(terms.money, *route, payment, Cause.SETTLEMENT, 0, is_for_customer=bool(customer)))
+    move(books, block, Movement(terms.money, *route, payment, Cause.SETTLEMENT, 0, is_for_customer=bool(customer)))
     if customer:
-        credit_customer(books, account, terms.money, customer, payment, place)
+        credit_customer(books, account, terms.money, customer, payment, block)
     return replace(row, paid=row.paid + payment)

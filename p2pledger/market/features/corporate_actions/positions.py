@@ -128,18 +128,18 @@ class Margin:
         return margin
 
 
-def convert(books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]) -> None:
+def convert(books: Books, block: BlockContext, change: Change, position: Position, credits: Sequence[Credit]) -> None:
     """Replace a position's units by its outturns (``credits``), which stay in the same spot."""
     asset, account, customer = change.asset, position.account, position.customer
     old, new = position.units, credits[0].amount
     if customer and new < old:
         reallocate(books, account, asset, customer, b"", old - new)
     if new != old:
-        restate(books, place, restatement(change, position, new))
+        restate(books, block, restatement(change, position, new))
     if customer and new > old:
         reallocate(books, account, asset, b"", customer, new - old)
-    pay_credits(books, place, change, position, credits)
-    follow_position(books, place, change, account, position.spot, customer, old, credits)
+    pay_credits(books, block, change, position, credits)
+    follow_position(books, block, change, account, position.spot, customer, old, credits)
 
 
 def restatement(change: Change, position: Position, new: int) -> Movement:
@@ -164,19 +164,19 @@ def delivery(change: Change, position: Position, new: int, credit: Credit) -> Mo
 
 
 def pay_credits(
-    books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]
+    books: Books, block: BlockContext, change: Change, position: Position, credits: Sequence[Credit]
 ) -> None:
     """Pay a position its outturns from the action's funding. The first credit is the asset itself, and is skipped."""
     for credit in credits[1:]:
-        if credit.amount and place.has(Gate.ONE_COMMIT_POINT):
-            credit = _funded_part(books, place, change, position, credit)
+        if credit.amount and block.has(Gate.ONE_COMMIT_POINT):
+            credit = _funded_part(books, block, change, position, credit)
         if credit.amount:
-            force(books, place, delivery(change, position, credits[0].amount, credit))
+            force(books, block, delivery(change, position, credits[0].amount, credit))
             if position.customer:
-                credit_customer(books, position.account, credit.asset, position.customer, credit.amount, place)
+                credit_customer(books, position.account, credit.asset, position.customer, credit.amount, block)
 
 
-def _funded_part(books: Books, place: BlockContext, change: Change, position: Position, credit: Credit) -> Credit:
+def _funded_part(books: Books, block: BlockContext, change: Change, position: Position, credit: Credit) -> Credit:
     """Return the part of a credit that the funding covers. The announcing account adds the rest, or owes it.
 
     The funding can only be short by a rounding difference. That happens if a regulatory order or a central counterparty
@@ -186,16 +186,16 @@ def _funded_part(books: Books, place: BlockContext, change: Change, position: Po
     if (lacking := credit.amount - amount_in(books, asset, payer, Spot(Bucket.PAID_IN, change.id))) > 0:
         mark = books.savepoint()
         try:
-            pay_in(books, place, change.terms, asset, lacking, 0)
+            pay_in(books, block, change.terms, asset, lacking, 0)
         except Refused:
             books.roll_back_to(mark)
             debt = payer, position.account, asset, lacking, DebtCause.INCOME, change.id, position.customer
-            owe(books, place, *debt, is_outturn=True)
+            owe(books, block, *debt, is_outturn=True)
             return credit._replace(amount=credit.amount - lacking)
     return credit
 
 
-def follow_seizures(books: Books, place: BlockContext, change: Change, key: bytes, row: LateSeizures) -> None:
+def follow_seizures(books: Books, block: BlockContext, change: Change, key: bytes, row: LateSeizures) -> None:
     """Convert the quantities noted for seizures that were made while the register was closed.
 
     For a seizure dated after a spin-off, return the spin-off's outturns to the former holder.
@@ -204,22 +204,22 @@ def follow_seizures(books: Books, place: BlockContext, change: Change, key: byte
     later = {x for x in row.notes if not x.takes_all and is_spun_off_by(books, change.terms, x.order_ms)}
     for asset in (change.asset, *change.others):
         followed = (each for each in row.notes if asset == change.asset or each not in later)
-        note_seized(books, place, asset, (replace(x, units=change.outturn(x.units).get(asset, 0)) for x in followed))
+        note_seized(books, block, asset, (replace(x, units=change.outturn(x.units).get(asset, 0)) for x in followed))
     for each in reversed(row.notes):
         for credit in change.credits(each.units)[1:] if each in later else ():
-            _pass_back(books, place, change, each, credit)
+            _pass_back(books, block, change, each, credit)
 
 
-def _pass_back(books: Books, place: BlockContext, change: Change, seized: Seized, credit: Credit) -> None:
+def _pass_back(books: Books, block: BlockContext, change: Change, seized: Seized, credit: Credit) -> None:
     """Return an outturn of seized units to their former holder.
 
     The target of the seizure pays it from free units, and owes any remainder.
     """
     asset, source, holder = credit.asset, seized.target, seized.account
     if seized.customer:
-        credit_customer(books, holder, asset, seized.customer, credit.amount, place)
+        credit_customer(books, holder, asset, seized.customer, credit.amount, block)
         return
-    if paid := min(credit.amount, disposable(books, place, asset, source)):
+    if paid := min(credit.amount, disposable(books, block, asset, source)):
         purpose = Purpose(Booking(change.terms, seized.units, seized.units, credit), change.id)
-        force(books, place, Movement(asset, source, FREE_SPOT, holder, FREE_SPOT, paid, Cause.SETTLEMENT, 0, purpose))
-    owe(books, place, source, holder, asset, credit.amount - paid, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)
+        force(books, block, Movement(asset, source, FREE_SPOT, holder, FREE_SPOT, paid, Cause.SETTLEMENT, 0, purpose))
+    owe(books, block, source, holder, asset, credit.amount - paid, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)

@@ -18,19 +18,19 @@ from p2pledger.primitives.market.actions import ActionKind
 _RANKS: Final = {ActionKind.INTEREST: 0, ActionKind.AMORTISATION: 1, ActionKind.REDEMPTION: 2}
 
 
-def senior_payments(books: Books, place: BlockContext, row: ActionRow) -> list[tuple[ActionRow, int]]:
+def senior_payments(books: Books, block: BlockContext, row: ActionRow) -> list[tuple[ActionRow, int]]:
     """Return the same bond's due payments that rank higher, in all registers, with the funding that each lacks.
 
     The highest comes first.
     """
     terms, found = row.terms, []
-    if terms.kind not in _RANKS or not place.has(Gate.INTEREST_BEFORE_PRINCIPAL):
+    if terms.kind not in _RANKS or not block.has(Gate.INTEREST_BEFORE_PRINCIPAL):
         return []
     for key, _ in books.rows(OpenAction, OpenAction.prefix(terms.asset[:12])):
         other = require_action(books, key[17:49])
         if other.terms.kind not in _RANKS or (other.terms.by, other.terms.money) != (terms.by, terms.money):
             continue
-        if other.pay_ms > place.time_ms or _rank(other) >= _rank(row):
+        if other.pay_ms > block.time_ms or _rank(other) >= _rank(row):
             continue
         if other.status is ActionStatus.RECORDED:
             found.append((other, other.missing))

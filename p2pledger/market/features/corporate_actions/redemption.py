@@ -38,7 +38,7 @@ _RETRY_MS: Final = 60_000
 
 
 def redeem_next(
-    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, piece: int
+    books: Books, block: BlockContext, identifier: bytes, row: ActionRow, piece: int
 ) -> tuple[ActionRow, int]:
     """Redeem the next batch of holders. Return the updated action and the number of holders visited.
 
@@ -48,32 +48,32 @@ def redeem_next(
     holders = list(islice(holders_behind(books, asset, row.paid_to), piece))
     for account, customer, share in holders:
         if customer:
-            units = _from_customer(books, place, asset, account, customer, share)
+            units = _from_customer(books, block, asset, account, customer, share)
         else:
-            units = disposable(books, place, asset, account)
+            units = disposable(books, block, asset, account)
         if not units:
             continue
         purpose = Purpose(row, identifier)
-        move(books, place, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0, purpose))
+        move(books, block, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0, purpose))
         amount = payable(terms, units) if row.total else payment_for(terms, units)
-        row = pay_out(books, place, identifier, row, account, customer, amount)
+        row = pay_out(books, block, identifier, row, account, customer, amount)
     paid_to = holders[-1][0] + holders[-1][1] if len(holders) == piece else b""
     return replace(row, paid_to=paid_to), len(holders)
 
 
-def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
+def next_round_ms(books: Books, block: BlockContext, row: ActionRow) -> int:
     """Return the time of the next attempt to redeem the remaining units."""
     if row.paid_to:
-        return place.time_ms
-    if place.time_ms < row.record_ms + _DELISTING_MS and not books.is_empty(Table.ORDER_BOOKS):
-        return place.time_ms + _RETRY_MS
-    return require_calendar(books, row.terms.calendar).next_settlement_ms(0, place.time_ms + 1)
+        return block.time_ms
+    if block.time_ms < row.record_ms + _DELISTING_MS and not books.is_empty(Table.ORDER_BOOKS):
+        return block.time_ms + _RETRY_MS
+    return require_calendar(books, row.terms.calendar).next_settlement_ms(0, block.time_ms + 1)
 
 
-def _from_customer(books: Books, place: BlockContext, asset: bytes, account: bytes, customer: bytes, share: int) -> int:
+def _from_customer(books: Books, block: BlockContext, asset: bytes, account: bytes, customer: bytes, share: int) -> int:
     """Take a customer's share for redemption, unless a regulatory order covers it. Return the units taken."""
     try:
-        require_unordered(books, place, account, asset, customer, share)
+        require_unordered(books, block, account, asset, customer, share)
     except Refused:
         return 0
     reallocate(books, account, asset, customer, b"", share)

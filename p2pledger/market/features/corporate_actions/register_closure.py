@@ -94,24 +94,24 @@ Such a freeze must hold the outturns of each holding.
 """
 
 
-def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:
-    identifier, asset, is_ordered = row.terms.id, row.terms.asset, place.has(Gate.EVENTS_IN_DATE_ORDER)
-    if is_ordered and (grace_end_ms := _decide_grace(books, place, row)) > place.time_ms:
+def begin_conversion(catalogue: Catalogue, books: Books, block: BlockContext, row: Reorganisation) -> int:
+    identifier, asset, is_ordered = row.terms.id, row.terms.asset, block.has(Gate.EVENTS_IN_DATE_ORDER)
+    if is_ordered and (grace_end_ms := _decide_grace(books, block, row)) > block.time_ms:
         put_reorganisation(books, replace(row, waits=0))
         schedule(books, grace_end_ms, DueKind.REORGANISE, identifier)
         return 1
-    if _is_another_running(books, place):
+    if _is_another_running(books, block):
         if is_ordered and not row.waits:
             put_reorganisation(books, replace(row, waits=1))
-        schedule(books, place.time_ms + _RETRY_MS, DueKind.REORGANISE, identifier)
+        schedule(books, block.time_ms + _RETRY_MS, DueKind.REORGANISE, identifier)
         return 1
-    is_busy = _is_busy(catalogue, books, place, row)
+    is_busy = _is_busy(catalogue, books, block, row)
     if is_busy and (is_ordered or row.waits < _MAX_WAITS):
         put_reorganisation(books, replace(row, waits=row.waits + 1))
-        schedule(books, place.time_ms + min(1 << min(row.waits, 16), _MAX_RETRY_MS), DueKind.REORGANISE, identifier)
+        schedule(books, block.time_ms + min(1 << min(row.waits, 16), _MAX_RETRY_MS), DueKind.REORGANISE, identifier)
         return 1
     books.is_reorganising = True
-    put_conversion(books, place, identifier, Conversion(identifier, asset, scope=asset))
+    put_conversion(books, block, identifier, Conversion(identifier, asset, scope=asset))
     action = require_action(books, identifier)
     put_action(books, identifier, replace(action, status=ActionStatus.PAYING))
     row = next_step(replace(row, circulating=circulating(books, asset)))
@@ -124,11 +124,11 @@ def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, ro
     elif row.terms.price and row.terms.is_mandatory and not is_ordered and is_hit(books, action.record_ms):
         row = lapse(row, "holders could not pay in a market-wide stop")  # The date could not move. The rights stay.
     put_reorganisation(books, row)
-    schedule(books, place.time_ms, DueKind.REORGANISE, identifier)
+    schedule(books, block.time_ms, DueKind.REORGANISE, identifier)
     return 1
 
 
-def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int:
+def _decide_grace(books: Books, block: BlockContext, row: Reorganisation) -> int:
     """Return the end of the grace period for parties that a stop, an outage or a closure has kept from acting.
 
     The reorganisation keeps its record date, and its place among the other events.
@@ -137,19 +137,19 @@ def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int
     closure = books.row(Closure, Closure.key(terms.asset))
     assert closure is not None, "the state is broken: a reorganisation has not closed its register"
     end_ms = closure.grace_end_ms or closure.record_ms
-    was_down = bool(pauses_since(books, place, end_ms, MIN_PAUSE_MS))
+    was_down = bool(pauses_since(books, block, end_ms, MIN_PAUSE_MS))
     if closure.grace_end_ms:  # A retry is due after ``end_ms``, so only the first run can tell a pause.
         is_late = was_down and end_ms > closure.record_ms and not row.waits
     else:
-        is_late = was_down or place.time_ms > end_ms + CURE_MS
+        is_late = was_down or block.time_ms > end_ms + CURE_MS
     if (is_late or is_hit(books, end_ms)) and not require_asset(books, terms.asset).flags & AssetFlag.MATURED:
         change = Change(books, terms, circulating(books, terms.asset))
         has_options = any(books.rows(GrantOfClass, GrantOfClass.prefix(terms.asset)))
         if terms.is_mandatory and (terms.price or (has_options and change.endangers_options)):
             calendar = require_calendar(books, terms.calendar)
-            end_ms = calendar.time_ms(calendar.day_of(place.time_ms + CURE_MS) + 1, 0)
+            end_ms = calendar.time_ms(calendar.day_of(block.time_ms + CURE_MS) + 1, 0)
         elif terms.is_elective or _lacks_funding(books, row, change):
-            end_ms = place.time_ms + CURE_MS
+            end_ms = block.time_ms + CURE_MS
     books.put(Closure, Closure.key(terms.asset), replace(closure, grace_end_ms=end_ms))
     return end_ms
 
@@ -163,20 +163,20 @@ def _lacks_funding(books: Books, row: Reorganisation, change: Change) -> bool:
     )
 
 
-def _is_another_running(books: Books, place: BlockContext) -> bool:
+def _is_another_running(books: Books, block: BlockContext) -> bool:
     """Return whether another conversion is running. One that is parked or postponed does not count.
 
     Conversions run one at a time, because they may share open business.
     """
     running = conversions(books)
-    if not running or not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    if not running or not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return bool(running)
     tasks = (DueItem.of(key[1:42]) for key, _ in islice(books.rows(Parked), _MAX_PARKED))
     parked = {each.reference for each in tasks if each.kind is DueKind.REORGANISE}
     return any(not each.waits_for and each.action not in parked for each in running)
 
 
-def _is_busy(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> bool:
+def _is_busy(catalogue: Catalogue, books: Books, block: BlockContext, row: Reorganisation) -> bool:
     terms, asset = row.terms, row.terms.asset
     if require_asset(books, asset).flags & (AssetFlag.RECORDED | AssetFlag.COUNTING):
         return True
@@ -186,7 +186,7 @@ def _is_busy(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorg
         return True
     record_ms = require_action(books, terms.id).record_ms
     others = not_announced_for_later(books, asset, terms.id, record_ms)
-    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    if not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return bool(others) or any(books.rows(Seizing))
     return is_being_seized(books, [asset, *paid_assets(terms)]) or any(
         other.terms.kind is ActionKind.REORGANISATION or (other.pay_ms < record_ms and is_being_paid(books, at, other))
@@ -206,7 +206,7 @@ def require_room_for_freeze(books: Books, asset: bytes) -> None:
             raise Refused(Reason.ORDER_TOO_WIDE, rule)
 
 
-def require_no_paged_seizure(books: Books, place: BlockContext, asset: bytes) -> None:
+def require_no_paged_seizure(books: Books, block: BlockContext, asset: bytes) -> None:
     """Refuse a seizure that needs several blocks while a spin-off is waiting.
 
     The spin-off's outturns must stay with the former holders, but such a seizure affects too many omnibus customers to
@@ -214,81 +214,81 @@ def require_no_paged_seizure(books: Books, place: BlockContext, asset: bytes) ->
     """
     for identifier in involved_in(books, asset) if is_being_seized(books, [asset]) else ():
         row = books.row(Reorganisation, Reorganisation.key(identifier))
-        if row is not None and row.terms.asset == asset and is_spun_off_by(books, row.terms, place.time_ms):
+        if row is not None and row.terms.asset == asset and is_spun_off_by(books, row.terms, block.time_ms):
             raise Refused(Reason.ORDER_TOO_WIDE, CLOSED_RULE)
 
 
-def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
+def reopen_register(books: Books, block: BlockContext, row: Reorganisation) -> Progress:
     terms, conversion = row.terms, conversion_of(books, row.terms.id)
-    if conversion is not None and (count := _forget_followed(books, place, conversion.scope)):
+    if conversion is not None and (count := _forget_followed(books, block, conversion.scope)):
         return row, count
     action = require_action(books, terms.id)
     has_effect = action.status is not ActionStatus.WITHDRAWN and not row.lapsed
     status = ActionStatus.PAID if has_effect else ActionStatus.WITHDRAWN
-    put_action(books, terms.id, replace(action, status=status, ended_ms=place.time_ms))
+    put_action(books, terms.id, replace(action, status=status, ended_ms=block.time_ms))
     end_ex_date(books, terms)
     for asset in securities_of(books, terms):
         books.put(Involved, Involved.key(asset, terms.id), None)
     for asset in paid_assets(terms):
         if left := funding_in(books, row, asset):
             route = terms.by, Spot(Bucket.PAID_IN, terms.id), terms.by, FREE_SPOT
-            move(books, place, Movement(asset, *route, left, Cause.RETURN, 0))
+            move(books, block, Movement(asset, *route, left, Cause.RETURN, 0))
     if conversion is None:  # It was withdrawn, and never closed the register.
         return replace(row, step=Step.ENDED), 1
     if has_effect and terms.is_mandatory:
         note_reorganised(books, terms, row.circulating, action.record_ms)
         # The buyer in a drag-along has got new units.
         if not Change(books, terms, row.circulating).kept and not circulating(books, terms.asset):
-            set_blocking_flag(books, place, terms.asset, AssetFlag.MATURED, True)
-            schedule(books, place.time_ms, DueKind.DELIST_BOOKS, terms.asset.ljust(32, b"\0"))
-    put_conversion(books, place, terms.id, replace(conversion, asset=b""))
-    if place.has(Gate.EVENTS_IN_DATE_ORDER):
+            set_blocking_flag(books, block, terms.asset, AssetFlag.MATURED, True)
+            schedule(books, block.time_ms, DueKind.DELIST_BOOKS, terms.asset.ljust(32, b"\0"))
+    put_conversion(books, block, terms.id, replace(conversion, asset=b""))
+    if block.has(Gate.EVENTS_IN_DATE_ORDER):
         put_closure(books, terms.asset, None)
         set_timer(books, terms.asset)
         for asset in securities_of(books, terms):
-            release(books, place, asset)
+            release(books, block, asset)
     else:
         set_asset_flag(books, terms.asset, AssetFlag.CLOSED, False)
         books.put(Closure, Closure.key(terms.asset), None)
-        for key in _held_record_dates(books, place, terms.asset):
+        for key in _held_record_dates(books, block, terms.asset):
             books.put(RecordDay, key, RecordDay())
-        end_record_dates(books, place)
+        end_record_dates(books, block)
     return next_step(row), 1
 
 
-def _forget_followed(books: Books, place: BlockContext, scope: bytes) -> int:
+def _forget_followed(books: Books, block: BlockContext, scope: bytes) -> int:
     kind = followed_kind(scope)
-    keys = [key for key, _ in islice(books.rows(kind, kind.prefix(scope)), page_size(place))]
+    keys = [key for key, _ in islice(books.rows(kind, kind.prefix(scope)), page_size(block))]
     for key in keys:
         books.put(kind, key, None)
     return len(keys)
 
 
-def _held_record_dates(books: Books, place: BlockContext, asset: bytes) -> Iterator[bytes]:
+def _held_record_dates(books: Books, block: BlockContext, asset: bytes) -> Iterator[bytes]:
     """In rules version 5: yield the timers of the record dates that ended while the register was closed."""
     for identifier in {*open_actions_of(books, asset), *involved_in(books, asset), *vote_records_of(books, asset)}:
         action = require_action(books, identifier, or_for_vote=True)
-        if action.status is ActionStatus.ANNOUNCED and action.record_ms <= place.time_ms:
+        if action.status is ActionStatus.ANNOUNCED and action.record_ms <= block.time_ms:
             yield timer_key(action.record_ms, identifier)
 
 
-def resume_tasks(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
-    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
-        if count := resume_postponed(books, page_size(place)):
-            start_backlog(books, place)  # Their delay is no outage.
+def resume_tasks(books: Books, block: BlockContext, row: Reorganisation) -> Progress:
+    if not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        if count := resume_postponed(books, page_size(block)):
+            start_backlog(books, block)  # Their delay is no outage.
             return row, count
     elif (conversion := conversion_of(books, row.terms.id)) is not None and not conversion.scope:
         schedule_resumption(books)  # Rules version 5 did not note for which asset a task waits.
-    put_conversion(books, place, row.terms.id, None)
+    put_conversion(books, block, row.terms.id, None)
     return next_step(row), 1
 
 
-def resume_after_closure(books: Books, place: BlockContext, reference: bytes) -> int:
+def resume_after_closure(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: queues the next tasks that have waited for an asset's register, or all if it names no asset."""
     asset = reference[:16] if any(reference) else b""
     if asset:
         forget_seizures(books, asset)
-        release_if_free(books, place, asset)
+        release_if_free(books, block, asset)
     count = resume_postponed(books, _RESUME_PAGE, asset)
     if count == _RESUME_PAGE:
         schedule_resumption(books, asset)

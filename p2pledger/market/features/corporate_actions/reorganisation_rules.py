@@ -94,14 +94,14 @@ class AnnounceReorganisationRule:
         yield from signers_of(books, operation)
         yield from consolidation_signers(books, operation)
 
-    def execute(self, books: Books, operation: AnnounceReorganisation, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
-        announce_reorganisation(books, place, operation)
-        require_reorganisable(books, operation, place.time_ms)
+    def execute(self, books: Books, operation: AnnounceReorganisation, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code, asset=operation.asset)
+        announce_reorganisation(books, block, operation)
+        require_reorganisable(books, operation, block.time_ms)
 
 
 def announce_reorganisation(
-    books: Books, place: BlockContext, terms: AnnounceReorganisation, *, supersedes: bool = False
+    books: Books, block: BlockContext, terms: AnnounceReorganisation, *, supersedes: bool = False
 ) -> None:
     """Validate and write a reorganisation whose signatures have been checked.
 
@@ -121,11 +121,11 @@ def announce_reorganisation(
     _require_consistent(books, terms)
     calendar = require_calendar(books, terms.calendar)
     record_ms = calendar.time_ms(terms.record_day + 1, 0)
-    _require(record_ms > place.time_ms, "the record date has ended")
-    if terms.kind is ReorganisationKind.EXERCISE and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    _require(record_ms > block.time_ms, "the record date has ended")
+    if terms.kind is ReorganisationKind.EXERCISE and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         _require(not resumes_after(books, record_ms), "trades that an outage delayed settle after this deadline")
     if terms.kind is ReorganisationKind.TENDER:
-        holders.judge(books, place, asset, holder_of(books, terms.by), terms.units or 1)
+        holders.judge(books, block, asset, holder_of(books, terms.by), terms.units or 1)
     for each in securities_of(books, terms):
         involve(books, each, identifier, record_ms, is_last=each == asset and terms.is_mandatory, supersedes=supersedes)
     days = terms.record_day, terms.record_day
@@ -135,8 +135,8 @@ def announce_reorganisation(
         action = replace(action, terms=replace(summary, ex_day=terms.ex_day), ex_ms=calendar.time_ms(terms.ex_day, 0))
     put_action(books, identifier, action)
     if terms.ex_day:
-        admit_ex_date(books, place, terms, action)
-    put_reorganisation(books, Reorganisation(terms, (0,) * terms.options, announced_ms=place.time_ms))
+        admit_ex_date(books, block, terms, action)
+    put_reorganisation(books, Reorganisation(terms, (0,) * terms.options, announced_ms=block.time_ms))
     books.put(ActionOf, ActionOf.key(asset, identifier), ActionOf())
     books.put(RecordDay, RecordDay.key(record_ms.to_bytes(8, "big"), identifier), RecordDay())
     schedule(books, record_ms, DueKind.REORGANISE, identifier)
@@ -211,20 +211,20 @@ def involve(
 
 
 def pay_in(
-    books: Books, place: BlockContext, terms: AnnounceReorganisation, asset: bytes, amount: int, operation: int
+    books: Books, block: BlockContext, terms: AnnounceReorganisation, asset: bytes, amount: int, operation: int
 ) -> None:
     """Move an amount from the announcing account's free units into the funding of its reorganisation."""
     if asset not in paid_assets(terms):
         raise Refused(Reason.WRONG_MONEY, "it is no outturn of the action")
     spot = Spot(Bucket.PAID_IN, terms.id)
-    move(books, place, Movement(asset, terms.by, FREE_SPOT, terms.by, spot, amount, Cause.OWNER, operation))
+    move(books, block, Movement(asset, terms.by, FREE_SPOT, terms.by, spot, amount, Cause.OWNER, operation))
 
 
-def withdraw_reorganisation(books: Books, place: BlockContext, identifier: bytes, action: ActionRow) -> None:
+def withdraw_reorganisation(books: Books, block: BlockContext, identifier: bytes, action: ActionRow) -> None:
     """Withdraw an announced reorganisation. Its task returns the elections and the funding."""
     put_action(books, identifier, replace(action, status=ActionStatus.WITHDRAWN))
     row = require_reorganisation(books, identifier)
     put_reorganisation(books, replace(row, step=Step.RETURN_ELECTIONS))
     end_ex_date(books, row.terms)
     unschedule(books, action.record_ms, DueKind.REORGANISE, identifier)
-    schedule(books, place.time_ms, DueKind.REORGANISE, identifier)
+    schedule(books, block.time_ms, DueKind.REORGANISE, identifier)

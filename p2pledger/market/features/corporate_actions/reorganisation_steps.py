@@ -30,8 +30,8 @@ Progress: TypeAlias = tuple[Reorganisation, int]
 """The result of one page of a step: the updated reorganisation, and the cost of the page."""
 
 
-def page_size(place: BlockContext) -> int:
-    return min(PAGE, place.spec.parameters.due_per_block)
+def page_size(block: BlockContext) -> int:
+    return min(PAGE, block.spec.parameters.due_per_block)
 
 
 def next_step(row: Reorganisation) -> Reorganisation:

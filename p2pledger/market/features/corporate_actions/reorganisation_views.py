@@ -112,14 +112,14 @@ def next_text(read: Reading, action: ActionRow, row: Reorganisation) -> str:
     terms, when = row.terms, time_text(end_ms := elections_end_ms(read.books, action))
     announced = f"elect before {when}; {_default_text(terms)}" if terms.is_elective else f"takes effect at {when}"
     states = {"announced": announced, "converting": "the register is closed", "lapsed": LAPSED_PREFIX + row.lapsed}
-    is_in_grace = action.status is ActionStatus.RECORDED and read.place.time_ms < end_ms
+    is_in_grace = action.status is ActionStatus.RECORDED and read.block.time_ms < end_ms
     state = f"the register is closed; {announced}" if is_in_grace else states.get(_status(action, row))
     return terms_text(read, terms) + (f"; {state}" if state else "") + waiting_text(read, action)
 
 
 def waiting_text(read: Reading, action: ActionRow) -> str:
     """Return a clause that says why an action is overdue; empty if it is not, or only lacks its issuer's money."""
-    books, identifier, now_ms = read.books, action.terms.id, read.place.time_ms
+    books, identifier, now_ms = read.books, action.terms.id, read.block.time_ms
     if action.record_ms > now_ms or action.status not in (ActionStatus.ANNOUNCED, ActionStatus.RECORDED):
         return ""
     stop = "the end of the market-wide stop" if current_stop(books) else ""
@@ -191,8 +191,8 @@ def needs_of(read: Reading, row: Reorganisation) -> dict[bytes, int]:
     if terms.is_mandatory:
         rest = circulating(read.books, terms.asset) - tendered
         held = positions_after(read.books, terms.asset, b"")
-        needs.update(_by_default(read, terms, rest, held, with_margin=read.place.has(Gate.ONE_COMMIT_POINT)))
-        if read.place.has(Gate.ONE_COMMIT_POINT):
+        needs.update(_by_default(read, terms, rest, held, with_margin=read.block.has(Gate.ONE_COMMIT_POINT)))
+        if read.block.has(Gate.ONE_COMMIT_POINT):
             needs.update(forecast_payouts(read.books, _change(read, terms)))
     return {asset: amount for asset, amount in sorted(needs.items()) if asset != terms.asset}
 
@@ -232,7 +232,7 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
     for action, row in announced_reorganisations(read):
         terms, end_ms = row.terms, elections_end_ms(read.books, action)
         title = f"{kind_of(terms).replace('_', ' ')} of {read.labels.asset(terms.asset)}"
-        for account in sorted(accounts) if terms.is_elective and read.place.time_ms < end_ms else ():
+        for account in sorted(accounts) if terms.is_elective and read.block.time_ms < end_ms else ():
             if [option for option, _, _ in expected_outturns(read, terms, account)] == [0] and account != terms.by:
                 what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
                 yield TaskLine("elect", terms.id, account, end_ms, what)

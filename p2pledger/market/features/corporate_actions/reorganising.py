@@ -86,48 +86,48 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 
 
-def reorganise(catalogue: Catalogue, books: Books, place: BlockContext, reference: bytes) -> int:
+def reorganise(catalogue: Catalogue, books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: does the next page of a reorganisation."""
     row, status = require_reorganisation(books, reference), require_action(books, reference).status
     if status is ActionStatus.ANNOUNCED or row.step is Step.ENDED:  # Its record date has been held back.
         return 1
     if row.step is Step.WAIT:
-        return begin_conversion(catalogue, books, place, row)
+        return begin_conversion(catalogue, books, block, row)
     books.is_reorganising = conversion_of(books, reference) is not None
-    if row.step is Step.CHECK and place.has(Gate.ONE_COMMIT_POINT):
+    if row.step is Step.CHECK and block.has(Gate.ONE_COMMIT_POINT):
         row = replace(row, cancels_last=True)
     mark = books.savepoint()
     try:
         run = _STEPS.get(row.step) or partial(_STEPS_WITH_FOLLOWERS.get(row.step, run_followers), catalogue)
-        row, cost = run(books, place, row)
+        row, cost = run(books, block, row)
     except Refused as refusal:
         if row.step not in (Step.CHECK, Step.FUND):
             raise
         books.roll_back_to(mark)
-        row, cost = lapse(row, refusal.rule or refusal.reason.title), page_size(place)
+        row, cost = lapse(row, refusal.rule or refusal.reason.title), page_size(block)
     put_reorganisation(books, row)
     if row.step is not Step.ENDED:
-        schedule(books, place.time_ms, DueKind.REORGANISE, reference)
+        schedule(books, block.time_ms, DueKind.REORGANISE, reference)
     return cost
 
 
 # Elections
 
 
-def _elections(books: Books, place: BlockContext, row: Reorganisation) -> list[tuple[bytes, Election]]:
+def _elections(books: Books, block: BlockContext, row: Reorganisation) -> list[tuple[bytes, Election]]:
     found = books.rows(Election, Election.prefix(row.terms.id[:16]), row.after or None)
-    return list(islice(found, max(1, page_size(place) // 4)))
+    return list(islice(found, max(1, page_size(block) // 4)))
 
 
 def _after_elections(row: Reorganisation, page: list[tuple[bytes, Election]]) -> Progress:
     return (replace(row, after=page[-1][0]) if page else next_step(row)), 4 * len(page)
 
 
-def _return_elections(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
-    page = _elections(books, place, row)
+def _return_elections(books: Books, block: BlockContext, row: Reorganisation) -> Progress:
+    page = _elections(books, block, row)
     for _, election in page:
-        if row.step is Step.RETURN_ELECTIONS or is_frozen(books, place, row.terms, election):
-            return_election(books, place, election)
+        if row.step is Step.RETURN_ELECTIONS or is_frozen(books, block, row.terms, election):
+            return_election(books, block, election)
     return _after_elections(require_reorganisation(books, row.terms.id), page)
 
 
@@ -139,8 +139,8 @@ def _share(seen: int, units: int, part: int, whole: int, start: int = 0) -> int:
     return ((seen + units) * part + start) // whole - (seen * part + start) // whole
 
 
-def _exchange_elections(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
-    terms, page, seen, tendered = row.terms, _elections(books, place, row), row.seen, sum(row.elected)
+def _exchange_elections(catalogue: Catalogue, books: Books, block: BlockContext, row: Reorganisation) -> Progress:
+    terms, page, seen, tendered = row.terms, _elections(books, block, row), row.seen, sum(row.elected)
     changes = [Change(books, terms, row.circulating, option + 1) for option in range(terms.options)]
     credits: list[Credit] = []
     followers = [each for each in catalogue.reorganisation if isinstance(each, ElectionFollower)]
@@ -148,9 +148,9 @@ def _exchange_elections(catalogue: Catalogue, books: Books, place: BlockContext,
         accepted = _share(seen, election.units, min(terms.units or tendered, tendered), tendered)
         change, seen = changes[election.option - 1], seen + election.units
         if row.step is Step.SETTLE_ELECTIONS:
-            if any(each.visit(books, place, change, election.account, accepted) for each in followers):
-                return replace(row, seen=seen - election.units), page_size(place)  # Settled elections are deleted.
-            settle_election(books, place, change, election, accepted)
+            if any(each.visit(books, block, change, election.account, accepted) for each in followers):
+                return replace(row, seen=seen - election.units), page_size(block)  # Settled elections are deleted.
+            settle_election(books, block, change, election, accepted)
         else:
             credits += change.credits(accepted)[1:]
     return _after_elections(replace(needing(row, credits), seen=seen), page)
@@ -159,8 +159,8 @@ def _exchange_elections(catalogue: Catalogue, books: Books, place: BlockContext,
 # Positions
 
 
-def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
-    change, limit = Change(books, row.terms, row.circulating), page_size(place)
+def _exchange_positions(books: Books, block: BlockContext, row: Reorganisation) -> Progress:
+    change, limit = Change(books, row.terms, row.circulating), page_size(block)
     is_counting = row.step is Step.COUNT_POSITIONS
     if (is_counting and not change.others) or not row.circulating:
         return next_step(row), 1
@@ -175,7 +175,7 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
             credits = change.credits(position.units, called := _called(change, seen, position))
             after, seen = position.mark, seen + position.units
             if not is_counting:
-                convert(books, place, change, position, credits)
+                convert(books, block, change, position, credits)
             elif position.spot.bucket is not Bucket.ESCROWED or position.spot.reference[:16] != change.id[:16]:
                 counted.extend(credits[1:])
                 counted.extend(margin.add(position, called) if row.cancels_last else ())
@@ -197,7 +197,7 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
         row = replace(needing(row, counted), merged=margin.merged if is_inside else 0)
     else:
         row = replace(row, positions=row.positions + count)
-    cost = cost_of(place, count, READING_COST if is_counting else MOVING_COST)
+    cost = cost_of(block, count, READING_COST if is_counting else MOVING_COST)
     return (replace(row, after=after, seen=seen) if count == limit else next_step(row)), cost
 
 
@@ -215,10 +215,10 @@ def _called(change: Change, seen: int, position: Position) -> int:
 # The commit point
 
 
-def _fund(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
+def _fund(catalogue: Catalogue, books: Books, block: BlockContext, row: Reorganisation) -> Progress:
     """Run the step FUND: draw the missing funding, so that no later step can fail."""
     if row.cancels_last and row.terms.is_mandatory:
-        visited, cost = run_followers(catalogue, books, place, row)
+        visited, cost = run_followers(catalogue, books, block, row)
         if visited.step is Step.FUND:
             return replace(visited, needs=require_reorganisation(books, row.terms.id).needs), cost
     terms, supply = row.terms, require_asset(books, row.terms.asset)
@@ -227,27 +227,27 @@ def _fund(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorgani
     if terms.kind is ReorganisationKind.PARTIAL_CALL and terms.units > row.circulating:
         raise Refused(Reason.BAD_ACTION, "more units are called than exist")
     if terms.kind is ReorganisationKind.TENDER:
-        _require_may_buy(books, place, row)
+        _require_may_buy(books, block, row)
     change = Change(books, terms, row.circulating)
     added = max(0, int(row.circulating * change.kept) - row.circulating)
     removed = row.circulating if change.kept < 1 else 0
     if max(max(supply.issued, row.circulating) + added, supply.redeemed + removed) > U64_MAX:
         raise Refused(Reason.OVERFLOW, "the supply would exceed 64 bits")
-    if place.has(Gate.ONE_COMMIT_POINT):
-        _require_usable(books, place, row)
+    if block.has(Gate.ONE_COMMIT_POINT):
+        _require_usable(books, block, row)
         if change.others or not change.kept:  # Such an order may have come since CHECK.
-            require_not_frozen_for_all(books, place, terms.asset)
+            require_not_frozen_for_all(books, block, terms.asset)
     for need in row.needs:
         missing = int.from_bytes(need.amount, "big") - funding_in(books, row, need.asset)
         try:
             if missing > 0:
-                pay_in(books, place, terms, need.asset, missing, 0)
+                pay_in(books, block, terms, need.asset, missing, 0)
         except Refused:
             raise Refused(Reason.BAD_ACTION, f"not funded in {asset_text(need.asset)}") from None
     return next_step(row), len(row.needs)
 
 
-def _require_usable(books: Books, place: BlockContext, row: Reorganisation) -> None:
+def _require_usable(books: Books, block: BlockContext, row: Reorganisation) -> None:
     """Refuse an asset that its receivers could not use: an outturn, tendered units, or subscription money."""
     terms, assets = row.terms, [need.asset for need in row.needs]
     if any(row.elected):
@@ -255,15 +255,15 @@ def _require_usable(books: Books, place: BlockContext, row: Reorganisation) -> N
     route = terms.by, Spot(Bucket.PAID_IN, terms.id), terms.by, FREE_SPOT
     for asset in assets:
         # Holders rank before an order over the announcing account: ``elections.py`` admits no claim after it.
-        require_movable(books, place, Movement(asset, *route, 1, Cause.OWNER, 0), has_prior_right=True)
+        require_movable(books, block, Movement(asset, *route, 1, Cause.OWNER, 0), has_prior_right=True)
 
 
-def _require_may_buy(books: Books, place: BlockContext, row: Reorganisation) -> None:
+def _require_may_buy(books: Books, block: BlockContext, row: Reorganisation) -> None:
     """Validate the offeror of a tender against the holder rules, now that the tendered units are known."""
     terms, tendered = row.terms, sum(row.elected)
     offeror, issuer = (holder_of(books, each) for each in (terms.by, require_asset(books, terms.asset).issuer))
     if accepted := min(terms.units or tendered, tendered):
-        holders.judge(books, place, terms.asset, offeror, accepted, issuer)  # With a giver, the supply stays the same.
+        holders.judge(books, block, terms.asset, offeror, accepted, issuer)  # With a giver, the supply stays the same.
 
 
 _STEPS: Final[Mapping[Step, Callable[[Books, BlockContext, Reorganisation], Progress]]] = {

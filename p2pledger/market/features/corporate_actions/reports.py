@@ -47,7 +47,7 @@ def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             continue
         if row.is_drawn:
             holding = terms.by, terms.money
-            left[holding] = left.get(holding, drawable_money(read.books, read.place, row)) - missing
+            left[holding] = left.get(holding, drawable_money(read.books, read.block, row)) - missing
             if left[holding] >= 0 and not lacking(read, row):
                 continue
         if row.status < ActionStatus.RECORDED:
@@ -85,7 +85,7 @@ def _bond_tasks(read: Reading, asset: bytes, row: BondRow, accounts: set[bytes])
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield each holder's entitlement to an underfunded action whose payment time has passed."""
     for identifier, row in unpaid_actions(read):
-        if row.status is not ActionStatus.RECORDED or not row.missing or row.pay_ms > read.place.time_ms:
+        if row.status is not ActionStatus.RECORDED or not row.missing or row.pay_ms > read.block.time_ms:
             continue
         terms = row.terms
         wanted = sorted(read.subjects) if read.subjects and terms.by not in read.subjects else [b""]

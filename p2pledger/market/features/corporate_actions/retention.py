@@ -50,16 +50,16 @@ def _finished_ms(books: Books, key: bytes, row: ActionRow) -> int | None:
     return max(row.ended_ms, row.pay_ms + GRACE_MS) if row.status is ActionStatus.PAID else row.ended_ms
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: ActionRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: ActionRow) -> int:
     books.put(ActionRow, key, None)
     books.put(ActionOf, ActionOf.key(row.terms.asset, key[1:33]), None)
     if row.terms.kind is ActionKind.REORGANISATION:
         books.put(Reorganisation, Reorganisation.key(key[1:33]), None)
-    remember(books, place, key[1:33])
+    remember(books, block, key[1:33])
     return 2
 
 
-def needs_of_open_action(books: Books, place: BlockContext, key: bytes, row: OpenAction) -> Iterator[Need]:
+def needs_of_open_action(books: Books, block: BlockContext, key: bytes, row: OpenAction) -> Iterator[Need]:
     """Yield the old records to retain for an open action.
 
     Market claims on it may arise after this retention survey, and outlast the action.
@@ -67,15 +67,15 @@ def needs_of_open_action(books: Books, place: BlockContext, key: bytes, row: Ope
     return needs_of_action(books, key[17:49])
 
 
-def needs_of_obligation(books: Books, place: BlockContext, key: bytes, row: Obligation) -> Iterator[Need]:
+def needs_of_obligation(books: Books, block: BlockContext, key: bytes, row: Obligation) -> Iterator[Need]:
     """Yield the need to retain the action behind an obligation. The income view shows owed income with its action."""
     if row.cause in (DebtCause.INCOME, DebtCause.MARKET_CLAIM):
         yield from needs_of_action(books, row.reference)
 
 
-def needs_of_bond(books: Books, place: BlockContext, key: bytes, row: BondRow) -> Iterator[Need]:
+def needs_of_bond(books: Books, block: BlockContext, key: bytes, row: BondRow) -> Iterator[Need]:
     if row.next_ms:
-        yield from needs_of_terms(books, place, row.terms, row.state, row.progress, row.rules_version)
+        yield from needs_of_terms(books, block, row.terms, row.state, row.progress, row.rules_version)
 
 
 RETENTIONS: Final = (Retention(ActionRow, _finished_ms, _retire),)

@@ -186,27 +186,27 @@ def announce(books: Books, row: ActionRow) -> None:
     schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
 
 
-def _withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
+def _withdraw(books: Books, block: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
     """End an action whose record date has not ended."""
     _forget_record_day(books, identifier, row)
     if row.terms.kind is ActionKind.REORGANISATION:
-        withdraw_reorganisation(books, place, identifier, row)
+        withdraw_reorganisation(books, block, identifier, row)
     else:
-        _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
-    if row.record_ms <= place.time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
+        _end(books, block, identifier, row, ActionStatus.WITHDRAWN, operation)
+    if row.record_ms <= block.time_ms and block.has(Gate.EVENTS_IN_DATE_ORDER):
         for asset in filter(None, dict.fromkeys([*securities_in(books, identifier, row), paid_security(row)])):
-            release(books, place, asset)
+            release(books, block, asset)
 
 
-def withdraw_involved(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
+def withdraw_involved(books: Books, block: BlockContext, asset: bytes, operation: int) -> None:
     """Withdraw the actions that reorganise a security or pay in it, unless their record dates have ended."""
     for identifier in involved_in(books, asset):
         if (row := require_action(books, identifier)).status is ActionStatus.ANNOUNCED:
             require_asset(books, row.terms.asset)  # A closed register holds record dates back.
-            _withdraw(books, place, identifier, row, operation)
+            _withdraw(books, block, identifier, row, operation)
 
 
-def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int, *, or_any: bool = False) -> None:
+def withdraw_drawn(books: Books, block: BlockContext, asset: bytes, operation: int, *, or_any: bool = False) -> None:
     """Withdraw the actions that were announced automatically from a bond's terms, unless their record dates have ended.
 
     With ``or_any``, also withdraw the asset's other announced actions.
@@ -214,7 +214,7 @@ def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: i
     for identifier in open_actions_of(books, asset):
         row = require_action(books, identifier)
         if (row.is_drawn or or_any) and row.status is ActionStatus.ANNOUNCED:
-            _withdraw(books, place, identifier, row, operation)
+            _withdraw(books, block, identifier, row, operation)
 
 
 class AnnounceActionRule:
@@ -235,9 +235,9 @@ class AnnounceActionRule:
     def must_sign(self, books: Books, operation: AnnounceAction) -> Iterator[bytes]:
         yield from issuer_and_keeper(books, operation)
 
-    def execute(self, books: Books, operation: AnnounceAction, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: AnnounceAction, block: BlockContext) -> None:
         identifier, asset = operation.id, operation.asset
-        permissions.require(books, place, operation.by, operation.code, asset=asset)
+        permissions.require(books, block, operation.by, operation.code, asset=asset)
         require_issuer(books, operation)
         _require_payable(books, operation)
         calendar = require_calendar(books, operation.calendar)
@@ -248,10 +248,10 @@ class AnnounceActionRule:
             if before.terms.kind is ActionKind.REORGANISATION:
                 raise Refused(Reason.IDENTIFIER_USED, "by a reorganisation")
         require_not_retired(books, identifier)
-        _require_sound(row, calendar, place)
-        _require_ex_day(row, before, place)
+        _require_sound(row, calendar, block)
+        _require_ex_day(row, before, block)
         require_in_order_with_bonus(books, row)
-        require_not_recorded(books, place, operation, before)
+        require_not_recorded(books, block, operation, before)
         if operation.kind is ActionKind.REDEMPTION:
             _require_redemption(books, operation)
         if before is None:
@@ -265,11 +265,11 @@ class AnnounceActionRule:
             _release_rights(books, before.terms)
         if operation.kind is ActionKind.RIGHTS:
             require_unpooled(books, asset, "rights")
-            if require_asset(books, asset).kind is AssetKind.MONEY and place.has(Gate.SEGREGATED_ASSETS):
+            if require_asset(books, asset).kind is AssetKind.MONEY and block.has(Gate.SEGREGATED_ASSETS):
                 require_no_pool_income(books, "rights on money")  # They would go to its keeper.
             involve(books, operation.money, identifier, row.pay_ms)
         announce(books, row)
-        watch_ex_dates(books, place, asset)
+        watch_ex_dates(books, block, asset)
 
 
 def _require_payable(books: Books, terms: AnnounceAction) -> None:
@@ -288,7 +288,7 @@ def _release_rights(books: Books, terms: AnnounceAction) -> None:
         books.put(Involved, Involved.key(terms.money, terms.id), None)
 
 
-def _require_sound(row: ActionRow, calendar: CalendarRow, place: BlockContext) -> None:
+def _require_sound(row: ActionRow, calendar: CalendarRow, block: BlockContext) -> None:
     terms = row.terms
 
     def require(fits: bool, what: str) -> None:
@@ -298,12 +298,12 @@ def _require_sound(row: ActionRow, calendar: CalendarRow, place: BlockContext) -
     require(terms.asset != terms.money, "money that pays itself")
     require(bool(terms.per and terms.amount), "an amount of nothing, or for nothing")
     require(bool(terms.days) == bool(terms.year_days), "days without a year, or a year without days")
-    require(row.record_ms > place.time_ms, "the record day has ended")
+    require(row.record_ms > block.time_ms, "the record day has ended")
     require(terms.payment_day > terms.record_day, "the payment day is not after the record day")
-    require(calendar.is_business_day(terms.payment_day), calendar.next_open(terms.payment_day, place.time_ms))
+    require(calendar.is_business_day(terms.payment_day), calendar.next_open(terms.payment_day, block.time_ms))
 
 
-def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContext) -> None:
+def _require_ex_day(row: ActionRow, before: ActionRow | None, block: BlockContext) -> None:
     """Validate the ex date, which applies to trades from the moment at which it begins."""
     terms = row.terms
     if terms.ex_day and not terms.kind.has_ex_date:
@@ -312,7 +312,7 @@ def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContex
         raise Refused(Reason.BAD_ACTION, rule="the ex day is more than a day after the record day")
     if before is not None and (before.terms.kind, before.ex_ms) == (terms.kind, row.ex_ms):
         return
-    if min(row.ex_ms, row.ex_ms if before is None else before.ex_ms) <= place.time_ms:
+    if min(row.ex_ms, row.ex_ms if before is None else before.ex_ms) <= block.time_ms:
         raise Refused(Reason.BAD_ACTION, rule="the ex day has begun")
 
 
@@ -355,15 +355,15 @@ class WithdrawActionRule:
             return signers_of(books, require_reorganisation(books, operation.action).terms)
         return issuer_and_keeper(books, terms)
 
-    def execute(self, books: Books, operation: WithdrawAction, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: WithdrawAction, block: BlockContext) -> None:
         identifier, row = operation.action, require_action(books, operation.action)
-        permissions.require(books, place, row.terms.by, operation.code, asset=row.terms.asset)
+        permissions.require(books, block, row.terms.by, operation.code, asset=row.terms.asset)
         _require_announced(row)
         require_asset(books, row.terms.asset)  # A closed register holds record dates back.
-        if row.record_ms <= place.time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
+        if row.record_ms <= block.time_ms and block.has(Gate.EVENTS_IN_DATE_ORDER):
             if not is_parked(books, identifier, row):
                 raise Refused(Reason.ACTION_CLOSED, rule="its record date has ended")
-        _withdraw(books, place, identifier, row, operation.code)
+        _withdraw(books, block, identifier, row, operation.code)
 
 
 class FundActionRule:
@@ -380,32 +380,32 @@ class FundActionRule:
     def must_sign(self, books: Books, operation: FundAction) -> Iterator[bytes]:
         yield require_action(books, operation.action).terms.by
 
-    def execute(self, books: Books, operation: FundAction, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: FundAction, block: BlockContext) -> None:
         identifier, row = operation.action, require_action(books, operation.action)
         payer, money, amount = row.terms.by, row.terms.money, operation.amount
         is_reorganisation = row.terms.kind is ActionKind.REORGANISATION
         money = operation.money if is_reorganisation else money
-        permissions.require(books, place, payer, operation.code, asset=money, amount=amount)
+        permissions.require(books, block, payer, operation.code, asset=money, amount=amount)
         if row.status > ActionStatus.RECORDED:
             raise Refused(Reason.ACTION_CLOSED, rule=f"it is {row.status.name.lower()}")
         if operation.money != money:
             raise Refused(Reason.WRONG_MONEY)
         require_amount(amount)
         if is_reorganisation:
-            pay_in(books, place, require_reorganisation(books, identifier).terms, money, amount, operation.code)
+            pay_in(books, block, require_reorganisation(books, identifier).terms, money, amount, operation.code)
             return
-        row = _pay_in(books, place, identifier, row, amount, operation.code)
+        row = _pay_in(books, block, identifier, row, amount, operation.code)
         if row.status is ActionStatus.RECORDED and not row.missing:
-            if place.has(Gate.UNFUNDED_INCOME_IS_OWED):
+            if block.has(Gate.UNFUNDED_INCOME_IS_OWED):
                 unschedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, identifier)
-            schedule(books, max(row.pay_ms, place.time_ms), DueKind.PAY_HOLDERS, identifier)
+            schedule(books, max(row.pay_ms, block.time_ms), DueKind.PAY_HOLDERS, identifier)
 
 
 def _pay_in(
-    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, amount: int, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: ActionRow, amount: int, operation: int
 ) -> ActionRow:
     payer, spot = row.terms.by, Spot(Bucket.PAID_IN, identifier)
-    move(books, place, Movement(row.terms.money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
+    move(books, block, Movement(row.terms.money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
     row = replace(row, paid_in=row.paid_in + amount)
     put_action(books, identifier, row)
     return row
@@ -414,64 +414,64 @@ def _pay_in(
 # Scheduled tasks ------------------------------------------------------------------------------------------------------
 
 
-def _piece(place: BlockContext) -> int:
-    return min(_PIECE, place.spec.parameters.due_per_block)
+def _piece(block: BlockContext) -> int:
+    return min(_PIECE, block.spec.parameters.due_per_block)
 
 
-def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+def record_holders(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: records the next holders as of the end of the record date."""
     row = require_action(books, reference, or_for_vote=True)
     if row.status is not ActionStatus.RECORDING:
         return 1
-    asset, piece = row.terms.asset, _piece(place)
+    asset, piece = row.terms.asset, _piece(block)
     row, count = record_next(books, reference, row, piece)
     if count == piece:
         put_action(books, reference, row)
-        schedule(books, place.time_ms, DueKind.RECORD_HOLDERS, reference)
-        return cost_of(place, count, READING_COST)
+        schedule(books, block.time_ms, DueKind.RECORD_HOLDERS, reference)
+        return cost_of(block, count, READING_COST)
     put_action(books, reference, replace(row, status=ActionStatus.RECORDED, recorded_to=_EVERYBODY))
     if not any(recordings_of(books, asset)):
         set_asset_flag(books, asset, AssetFlag.RECORDED, False)
     following = DueKind.COUNT_VOTERS if row.is_for_vote else DueKind.PAY_HOLDERS
-    schedule(books, max(row.pay_ms, place.time_ms), following, reference)
-    return cost_of(place, count, READING_COST)
+    schedule(books, max(row.pay_ms, block.time_ms), following, reference)
+    return cost_of(block, count, READING_COST)
 
 
-def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+def pay_holders(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: pays the next holders; deletes their rows once no claim can arise."""
-    cost, row = _pay_holders(books, place, reference), require_action(books, reference)
-    if (asset := paid_security(row)) and (row.pay_ms > place.time_ms or not is_being_paid(books, reference, row)):
-        release(books, place, asset)
+    cost, row = _pay_holders(books, block, reference), require_action(books, reference)
+    if (asset := paid_security(row)) and (row.pay_ms > block.time_ms or not is_being_paid(books, reference, row)):
+        release(books, block, asset)
     return cost
 
 
-def _pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+def _pay_holders(books: Books, block: BlockContext, reference: bytes) -> int:
     row = require_action(books, reference)
     if row.status is ActionStatus.PAID:
-        return _forget_holders(books, place, reference, row)
-    if row.status is ActionStatus.RECORDED and _may_begin(books, place, reference, row):
+        return _forget_holders(books, block, reference, row)
+    if row.status is ActionStatus.RECORDED and _may_begin(books, block, reference, row):
         row = require_action(books, reference)
-        if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and (row.missing or row.due == U64_MAX):
-            row = _add_up(books, place, reference, row)
+        if block.has(Gate.UNFUNDED_INCOME_IS_OWED) and (row.missing or row.due == U64_MAX):
+            row = _add_up(books, block, reference, row)
             if row.paid_to:
                 put_action(books, reference, row)
-                schedule(books, place.time_ms, DueKind.PAY_HOLDERS, reference)
-                return _piece(place)
+                schedule(books, block.time_ms, DueKind.PAY_HOLDERS, reference)
+                return _piece(block)
         row = replace(row, status=ActionStatus.PAYING)
         if row.terms.kind is ActionKind.REDEMPTION:  # Encumbered units outlive a call, but earn nothing after it.
-            withdraw_drawn(books, place, row.terms.asset, 0, or_any=place.has(Gate.EVENTS_IN_DATE_ORDER))
+            withdraw_drawn(books, block, row.terms.asset, 0, or_any=block.has(Gate.EVENTS_IN_DATE_ORDER))
     if row.status is not ActionStatus.PAYING:
         return 1
     if row.terms.kind is ActionKind.REDEMPTION:
-        return _redeem(books, place, reference, row)
+        return _redeem(books, block, reference, row)
     paid_to = row.paid_to
-    row, count = pay_next(books, place, reference, row, _piece(place))
+    row, count = pay_next(books, block, reference, row, _piece(block))
     if row.holders:
         put_action(books, reference, row)
-        schedule(books, place.time_ms, DueKind.PAY_HOLDERS, reference)
+        schedule(books, block.time_ms, DueKind.PAY_HOLDERS, reference)
     else:
-        _end(books, place, reference, replace(row, paid_to=paid_to), ActionStatus.PAID, 0)
-    return cost_of(place, count, MOVING_COST)
+        _end(books, block, reference, replace(row, paid_to=paid_to), ActionStatus.PAID, 0)
+    return cost_of(block, count, MOVING_COST)
 
 
 def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes, entitled: Entitled) -> int:
@@ -491,7 +491,7 @@ def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes
     return 0
 
 
-def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
+def _add_up(books: Books, block: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
     """Return the action with ``total`` set to the sum of all entitlements, if less than that has been paid in.
 
     ``due`` stops at 64 bits. A larger total is added up in batches, and ``paid_to`` is not empty until that is done.
@@ -500,18 +500,18 @@ def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow
     if row.terms.kind is ActionKind.REDEMPTION:
         total = payable(row.terms, circulating(books, row.terms.asset))
     elif total == U64_MAX:
-        batch = next_entitled(books, identifier, row, _piece(place))
+        batch = next_entitled(books, identifier, row, _piece(block))
         total = int.from_bytes(row.served, "big") + sum(
             _count_in(books, identifier, row.terms, key, each) for key, each in batch
         )
-        if len(batch) == _piece(place):
+        if len(batch) == _piece(block):
             return replace(row, served=encode_big_integer(total), paid_to=batch[-1][0][33:])
     return replace(row, total=encode_big_integer(total) if total > row.paid_in else b"", served=b"", paid_to=b"")
 
 
-def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
+def resume_actions(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: migrates the next underfunded or closed actions of earlier rules versions. It runs once."""
-    progress, piece = books.row(Resumed, Resumed.key()) or Resumed(), _piece(place)
+    progress, piece = books.row(Resumed, Resumed.key()) or Resumed(), _piece(block)
     keys = [key for key, _ in islice(books.rows(ActionOf, after=progress.after or None), piece)]
     for key in keys:
         row = require_action(books, key[17:49])
@@ -524,34 +524,34 @@ def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
             set_claim_days(books, row.terms.asset)
     books.put(Resumed, Resumed.key(), Resumed(keys[-1] if len(keys) == piece else b""))
     if len(keys) == piece:
-        schedule(books, place.time_ms, DueKind.RESUME_ACTIONS, reference)
+        schedule(books, block.time_ms, DueKind.RESUME_ACTIONS, reference)
     return len(keys)
 
 
-def _redeem(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+def _redeem(books: Books, block: BlockContext, identifier: bytes, row: ActionRow) -> int:
     """Redeem the next batch of a bond's holders, and return the cost, which is 2 for each holder."""
-    row, count = redeem_next(books, place, identifier, row, max(1, _piece(place) // 2))
+    row, count = redeem_next(books, block, identifier, row, max(1, _piece(block) // 2))
     if circulating(books, row.terms.asset):
         put_action(books, identifier, row)
-        schedule(books, next_round_ms(books, place, row), DueKind.PAY_HOLDERS, identifier)
+        schedule(books, next_round_ms(books, block, row), DueKind.PAY_HOLDERS, identifier)
     else:
-        _end(books, place, identifier, row, ActionStatus.PAID, 0)
+        _end(books, block, identifier, row, ActionStatus.PAID, 0)
     return 2 * count
 
 
-def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
-    end_ms, piece = claims_end_ms(books, row), _piece(place)
-    if place.time_ms < end_ms:
+def _forget_holders(books: Books, block: BlockContext, identifier: bytes, row: ActionRow) -> int:
+    end_ms, piece = claims_end_ms(books, row), _piece(block)
+    if block.time_ms < end_ms:
         schedule(books, end_ms, DueKind.PAY_HOLDERS, identifier)
         return 1
     count = forget_next(books, identifier, piece)
     if count == piece:
-        schedule(books, place.time_ms, DueKind.PAY_HOLDERS, identifier)
+        schedule(books, block.time_ms, DueKind.PAY_HOLDERS, identifier)
     else:
-        if place.has(Gate.CLAIMS_NEVER_LAPSE):
-            note_closed(books, row.terms, row.ex_ms if place.has(Gate.PRICES_KEEP_THEIR_DATE) else 0)
+        if block.has(Gate.CLAIMS_NEVER_LAPSE):
+            note_closed(books, row.terms, row.ex_ms if block.has(Gate.PRICES_KEEP_THEIR_DATE) else 0)
         _close(books, identifier, row.terms.asset)
-    return cost_of(place, count, READING_COST)
+    return cost_of(block, count, READING_COST)
 
 
 def _close(books: Books, identifier: bytes, asset: bytes) -> None:
@@ -559,7 +559,7 @@ def _close(books: Books, identifier: bytes, asset: bytes) -> None:
     set_claim_days(books, asset)
 
 
-def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> bool:
+def _may_begin(books: Books, block: BlockContext, identifier: bytes, row: ActionRow) -> bool:
     """Return whether the holders are paid now.
 
     A day that was closed at short notice moves the payment to the next one. Missing funding delays it until the money
@@ -569,55 +569,55 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
     day = calendar.day_of(row.pay_ms)
     following, _ = calendar.moved_on(day)
     pay_ms = row.pay_ms if following == day else calendar.settlement_ms(following)
-    if pay_ms > place.time_ms:
+    if pay_ms > block.time_ms:
         put_action(books, identifier, replace(row, pay_ms=pay_ms))
         schedule(books, pay_ms, DueKind.PAY_HOLDERS, identifier)
         return False
-    if row.missing and row.terms.kind is ActionKind.REDEMPTION and place.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
-        row = cancel_own_bonds(books, place, identifier, row)
+    if row.missing and row.terms.kind is ActionKind.REDEMPTION and block.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
+        row = cancel_own_bonds(books, block, identifier, row)
         put_action(books, identifier, row)
-    if row.missing and place.has(Gate.UNFUNDED_INCOME_IS_OWED):
-        if place.time_ms >= row.pay_ms + GRACE_MS:
+    if row.missing and block.has(Gate.UNFUNDED_INCOME_IS_OWED):
+        if block.time_ms >= row.pay_ms + GRACE_MS:
             # The debts of this payment would otherwise take the money that was left for those of a higher rank.
-            for senior, missing in senior_payments(books, place, row):
-                _draw_available(books, place, senior.terms.id, senior, missing)
+            for senior, missing in senior_payments(books, block, row):
+                _draw_available(books, block, senior.terms.id, senior, missing)
                 if not senior.is_drawn:  # It is not retried hourly.
-                    schedule(books, place.time_ms, DueKind.PAY_HOLDERS, senior.terms.id)
-            _draw_available(books, place, identifier, row, row.missing)
+                    schedule(books, block.time_ms, DueKind.PAY_HOLDERS, senior.terms.id)
+            _draw_available(books, block, identifier, row, row.missing)
             return True
         if not row.is_drawn:
             schedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, identifier)
     if row.missing and row.is_drawn:
-        needed_first = sum(missing for _, missing in senior_payments(books, place, row))
-        if not needed_first or needed_first + row.missing <= drawable_money(books, place, row):
+        needed_first = sum(missing for _, missing in senior_payments(books, block, row))
+        if not needed_first or needed_first + row.missing <= drawable_money(books, block, row):
             with suppress(Refused):
-                row = _pay_in(books, place, identifier, row, row.missing, 0)
+                row = _pay_in(books, block, identifier, row, row.missing, 0)
         if row.missing:
-            schedule(books, place.time_ms + RETRY_MS, DueKind.PAY_HOLDERS, identifier)
+            schedule(books, block.time_ms + RETRY_MS, DueKind.PAY_HOLDERS, identifier)
     return not row.missing
 
 
-def drawable_money(books: Books, place: BlockContext, row: ActionRow) -> int:
+def drawable_money(books: Books, block: BlockContext, row: ActionRow) -> int:
     """Return the issuer's free money, except that which its older debts reserve."""
     issuer, money = row.terms.by, row.terms.money
-    return max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, place, issuer, money))
+    return max(0, disposable(books, block, money, issuer) - reserved_for_debts(books, block, issuer, money))
 
 
-def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, missing: int) -> None:
+def _draw_available(books: Books, block: BlockContext, identifier: bytes, row: ActionRow, missing: int) -> None:
     """Pay in the issuer's available money, so that all holders share it."""
-    free, mark = drawable_money(books, place, row), books.savepoint()
+    free, mark = drawable_money(books, block, row), books.savepoint()
     try:
-        _pay_in(books, place, identifier, row, min(missing, free), 0)
+        _pay_in(books, block, identifier, row, min(missing, free), 0)
     except Refused:  # There is none, or a guard stops it.
         books.roll_back_to(mark)
 
 
 def _end(
-    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, status: ActionStatus, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: ActionRow, status: ActionStatus, operation: int
 ) -> None:
     """Return the remaining funding to the account that paid it in."""
     left, spot, payer = row.paid_in - row.paid, Spot(Bucket.PAID_IN, identifier), row.terms.by
-    row = replace(row, status=status, ended_ms=place.time_ms)
+    row = replace(row, status=status, ended_ms=block.time_ms)
     _release_rights(books, row.terms)
     # End the action before freeing its money, because a regulatory order may take it then.
     put_action(books, identifier, row)
@@ -626,7 +626,7 @@ def _end(
     else:
         _close(books, identifier, row.terms.asset)
     if left:
-        move(books, place, Movement(row.terms.money, payer, spot, payer, FREE_SPOT, left, Cause.RETURN, operation))
+        move(books, block, Movement(row.terms.money, payer, spot, payer, FREE_SPOT, left, Cause.RETURN, operation))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

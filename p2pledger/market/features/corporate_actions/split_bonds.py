@@ -40,12 +40,12 @@ def _in_new_units(change: Change, action: ActionRow) -> ActionRow:
     return replace(action, terms=replace(terms, per=per.numerator, amount=terms.amount * per.denominator))
 
 
-def after_split(place: BlockContext, change: Change, action: ActionRow) -> ActionRow:
+def after_split(block: BlockContext, change: Change, action: ActionRow) -> ActionRow:
     """Return an announced payment of interest or principal, restated for the units after a split.
 
     Any other action is returned unchanged.
     """
-    is_debt = action.is_drawn or (place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and not action.terms.kind.has_ex_date)
+    is_debt = action.is_drawn or (block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and not action.terms.kind.has_ex_date)
     is_split = change.is_rescaling and change.asset == action.terms.asset and action.status is ActionStatus.ANNOUNCED
     return new if is_debt and is_split and _fits(new := _in_new_units(change, action)) else action
 
@@ -58,11 +58,11 @@ def _new_per(change: Change, row: BondRow) -> Fraction:
     return Fraction(row.terms.per, row.divisor or 1) * change.kept
 
 
-def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
+def _check(books: Books, block: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
     if not change.is_rescaling:
         return
     actions = list(_announced(books, change.asset))
-    if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         restated = (_in_new_units(change, each) for each in actions)
         if max(_new_per(change, row).as_integer_ratio()) > U64_MAX or not all(map(_fits, restated)):
             raise Refused(Reason.OVERFLOW, "the bond's terms would exceed 64 bits")
@@ -72,7 +72,7 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: B
             raise Refused(Reason.BAD_ACTION, f"the bond's terms are for {per} units, which do not split evenly")
 
 
-def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
+def _follow(books: Books, block: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
     if change.is_rescaling:
         per, divisor = _new_per(change, row).as_integer_ratio()
         books.put(BondRow, key, replace(row, terms=replace(row.terms, per=per), divisor=divisor if divisor > 1 else 0))
@@ -88,12 +88,12 @@ def _restated(books: Books, change: Change, key: bytes) -> ActionRow | None:
     return _in_new_units(change, action) if change.is_rescaling and is_pending and is_debt else None
 
 
-def _check_payment(books: Books, place: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
+def _check_payment(books: Books, block: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
     if (action := _restated(books, change, key)) and not _fits(action):
         raise Refused(Reason.OVERFLOW, f"the terms of action {key[17:21].hex()} would exceed 64 bits")
 
 
-def _follow_payment(books: Books, place: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
+def _follow_payment(books: Books, block: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
     # A split that began under rules version 5 has passed no check.
     if (action := _restated(books, change, key)) and _fits(action):
         put_action(books, key[17:49], action)

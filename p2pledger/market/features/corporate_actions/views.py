@@ -99,7 +99,7 @@ def _next(read: Reading, row: ActionRow) -> str:
             return f"who holds it at the end of {day_text(row.terms.record_day)} is paid"
         case ActionStatus.RECORDING:
             return "its holders are being written down"
-        case ActionStatus.RECORDED if row.missing and (not row.is_drawn or row.pay_ms <= read.place.time_ms):
+        case ActionStatus.RECORDED if row.missing and (not row.is_drawn or row.pay_ms <= read.block.time_ms):
             return missing_text(read, row)
         case ActionStatus.RECORDED:
             return f"all holders are paid from {time_text(row.pay_ms)} on"
@@ -115,7 +115,7 @@ def lacking(read: Reading, row: ActionRow) -> bool:
 
     Only the issuer may learn this before the payment date.
     """
-    if row.is_drawn and row.pay_ms > read.place.time_ms:
+    if row.is_drawn and row.pay_ms > read.block.time_ms:
         return row.missing > read.books.holding(row.terms.money, row.terms.by).free
     return bool(row.missing)
 
@@ -123,9 +123,9 @@ def lacking(read: Reading, row: ActionRow) -> bool:
 def missing_text(read: Reading, row: ActionRow) -> str:
     """Describe the amount that the issuer has yet to pay in, and when the holders are then paid."""
     missing = f"{amount_text(row.missing, read.decimals(row.terms.money))} {asset_text(row.terms.money)}"
-    when = "at once" if row.pay_ms <= read.place.time_ms else f"from {time_text(row.pay_ms)} on"
+    when = "at once" if row.pay_ms <= read.block.time_ms else f"from {time_text(row.pay_ms)} on"
     text = f"{read.called(row.terms.by)} has to pay in {missing} more; then all holders are paid {when}"
-    if row.pay_ms <= read.place.time_ms and read.place.has(Gate.UNFUNDED_INCOME_IS_OWED):
+    if row.pay_ms <= read.block.time_ms and read.block.has(Gate.UNFUNDED_INCOME_IS_OWED):
         text += f"; otherwise pro rata from {time_text(row.pay_ms + GRACE_MS)} on"
     return text
 
@@ -207,7 +207,7 @@ def units_due(read: Reading, forecast: UnitsForecast, row: ActionRow, account: b
     written = read.books.row(Entitled, Entitled.key(row.terms.id, account))
     if written is not None:
         return 0 if account <= row.paid_to else written.units
-    if is_own_account(read.books, read.place, row.terms, account):
+    if is_own_account(read.books, read.block, row.terms, account):
         return 0
     return 0 if account <= row.recorded_to else forecast.held(account)
 

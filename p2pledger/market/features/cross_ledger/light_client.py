@@ -115,10 +115,10 @@ class ForeignChain:
         return _checked(lambda: check_headers(headers, certificate, self, self)).header
 
 
-def require_live(books: Books, place: BlockContext, ledger: bytes) -> LedgerLink:
+def require_live(books: Books, block: BlockContext, ledger: bytes) -> LedgerLink:
     """Return a link, or refuse with ``unknown_ledger`` or ``link_not_live``."""
     link = require_link(books, ledger)
-    if (state := link.state_at(place.time_ms)) != "live":
+    if (state := link.state_at(block.time_ms)) != "live":
         raise Refused(Reason.LINK_NOT_LIVE, f"{state}: {link.name}")
     return link
 
@@ -129,45 +129,45 @@ def stored_headers(books: Books, ledger: bytes) -> dict[int, bytes]:
 
 
 def accept_header(
-    books: Books, place: BlockContext, ledger: bytes, headers: tuple[bytes, ...], certificate: bytes
+    books: Books, block: BlockContext, ledger: bytes, headers: tuple[bytes, ...], certificate: bytes
 ) -> Header:
     """Return the first of these foreign headers, verifying it unless it is already stored.
 
     A new header is stored, and extends the trust period.
     """
-    link = require_live(books, place, ledger)
+    link = require_live(books, block, ledger)
     chain, stored = ForeignChain(books, ledger, link, link.min_epoch), stored_headers(books, ledger)
     header = chain.first_header(headers)
     is_stored = stored.get(header.height) == header.id
     if not is_stored:
         chain.final_header(headers, certificate)
-    if header.time_ms + link.trust_period_ms < place.time_ms:
+    if header.time_ms + link.trust_period_ms < block.time_ms:
         raise Refused(Reason.STALE_PROOF, "older than the trust period")
     if not is_stored:
-        _store(books, place, ledger, link, header)
+        _store(books, block, ledger, link, header)
     return header
 
 
-def _store(books: Books, place: BlockContext, ledger: bytes, link: LedgerLink, header: Header) -> None:
+def _store(books: Books, block: BlockContext, ledger: bytes, link: LedgerLink, header: Header) -> None:
     stored = stored_headers(books, ledger)
     if stored.setdefault(header.height, header.id) != header.id:
         raise Refused(Reason.CONFLICTING_PROOF, f"another header of height {header.height} is final")
     books.put(ForeignHeaders, ForeignHeaders.key(ledger), ForeignHeaders(tuple(sorted(stored.items())[-MAX_HEADERS:])))
-    trusted_ms = max(link.trusted_ms, min(header.time_ms, place.time_ms))  # The foreign clock may be ahead.
+    trusted_ms = max(link.trusted_ms, min(header.time_ms, block.time_ms))  # The foreign clock may be ahead.
     link = replace(link, trusted_ms=trusted_ms, min_epoch=header.epoch, height=max(link.height, header.height))
     books.put(LedgerLink, LedgerLink.key(ledger), link)
 
 
-def accept_validators(books: Books, place: BlockContext, ledger: bytes, turn: ValidatorSetProof) -> None:
+def accept_validators(books: Books, block: BlockContext, ledger: bytes, turn: ValidatorSetProof) -> None:
     """Add the next epoch. Only a set that differs from the last one is stored."""
-    link = require_live(books, place, ledger)
+    link = require_live(books, block, ledger)
     chain = ForeignChain(books, ledger, link, link.min_epoch)
     header = chain.first_header(turn.headers)
     if header.epoch < link.epoch:
         raise Refused(Reason.REPLAYED_PROOF, f"validators are proved up to epoch {link.epoch}")
     validators, epochs = _checked(lambda: check_validator_proof(turn, chain, chain)), link.set_epochs
     if validators.members != (former := chain[link.epoch].members):
-        books.put(ForeignSet, set_key(ledger, epochs[-1]), ForeignSet(former, place.time_ms))
+        books.put(ForeignSet, set_key(ledger, epochs[-1]), ForeignSet(former, block.time_ms))
         books.put(ForeignSet, set_key(ledger, validators.epoch), ForeignSet(validators.members))
         if len(epochs := (*epochs, validators.epoch)) > MAX_SETS:
             books.put(ForeignSet, set_key(ledger, epochs[0]), None)
@@ -175,14 +175,14 @@ def accept_validators(books: Books, place: BlockContext, ledger: bytes, turn: Va
     if header.height > (header.epoch + 1) * link.epoch_blocks:  # A closing block is no part of the chain.
         books.put(LedgerLink, LedgerLink.key(ledger), link)
     else:
-        _store(books, place, ledger, link, header)
+        _store(books, block, ledger, link, header)
 
 
-def accountable_chain(books: Books, place: BlockContext, ledger: bytes, link: LedgerLink) -> ForeignChain:
+def accountable_chain(books: Books, block: BlockContext, ledger: bytes, link: LedgerLink) -> ForeignChain:
     """Return a linked ledger's chain with every epoch for which evidence of a fork is still accepted."""
     for epoch in link.set_epochs:
         row = books.row(ForeignSet, set_key(ledger, epoch))
-        if row is not None and (not row.replaced_ms or place.time_ms <= row.replaced_ms + link.trust_period_ms):
+        if row is not None and (not row.replaced_ms or block.time_ms <= row.replaced_ms + link.trust_period_ms):
             break
     return ForeignChain(books, ledger, link, min(epoch, link.min_epoch))
 

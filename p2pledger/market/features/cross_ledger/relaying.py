@@ -51,20 +51,20 @@ class RelayVotesRule(_Unsigned):
                 conflicting_proof (the last three naming the vote), replayed_proof
     """
 
-    def execute(self, books: Books, operation: RelayVotes, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RelayVotes, block: BlockContext) -> None:
         ledger = operation.ledger
         height = require_link(books, ledger).height
-        header = accept_header(books, place, ledger, operation.headers, operation.certificate)
+        header = accept_header(books, block, ledger, operation.headers, operation.certificate)
         is_new = header.height > height and not operation.votes
         if operation.votes or operation.checkpoint_ms or operation.checkpoint_path:
             rows = ForeignRows(header, operation.tables)
-            is_new |= _apply_checkpoint(books, place, operation, rows)
-            is_new |= _apply_votes(books, place, operation, rows)
+            is_new |= _apply_checkpoint(books, block, operation, rows)
+            is_new |= _apply_votes(books, block, operation, rows)
         if not is_new:
             raise Refused(Reason.REPLAYED_PROOF)
 
 
-def _apply_votes(books: Books, place: BlockContext, operation: RelayVotes, rows: ForeignRows) -> bool:
+def _apply_votes(books: Books, block: BlockContext, operation: RelayVotes, rows: ForeignRows) -> bool:
     """Apply the proved votes, and return whether any was new.
 
     A repeated vote is skipped. If it refused the rest, one front-runner could stall every batch.
@@ -79,12 +79,12 @@ def _apply_votes(books: Books, place: BlockContext, operation: RelayVotes, rows:
         if (known := row.votes[position]) and known != each.vote:
             raise Refused(Reason.CONFLICTING_PROOF, f"vote {number}")
         if not known and row.status is TradeStatus.EARMARKED:
-            conclude(books, place, record_vote(books, row, position, each.vote))
+            conclude(books, block, record_vote(books, row, position, each.vote))
             is_new = True
     return is_new
 
 
-def _apply_checkpoint(books: Books, place: BlockContext, operation: RelayVotes, rows: ForeignRows) -> bool:
+def _apply_checkpoint(books: Books, block: BlockContext, operation: RelayVotes, rows: ForeignRows) -> bool:
     """Apply the proved checkpoint, and return whether it has advanced.
 
     It is capped at this ledger's time, so a wrong foreign clock cannot set it in the future.
@@ -92,9 +92,9 @@ def _apply_checkpoint(books: Books, place: BlockContext, operation: RelayVotes, 
     if not operation.checkpoint_ms and not operation.checkpoint_path:
         return False
     row = Checkpoint(operation.checkpoint_ms).encode()
-    if not rows.has(Checkpoint.key(place.spec.genesis_hash), row, operation.checkpoint_path):
+    if not rows.has(Checkpoint.key(block.spec.genesis_hash), row, operation.checkpoint_path):
         raise Refused(Reason.FORGED_PROOF, "checkpoint")
-    link, time_ms = require_link(books, operation.ledger), min(operation.checkpoint_ms, place.time_ms)
+    link, time_ms = require_link(books, operation.ledger), min(operation.checkpoint_ms, block.time_ms)
     if time_ms > link.checkpoint_ms:
         books.put(LedgerLink, LedgerLink.key(operation.ledger), replace(link, checkpoint_ms=time_ms))
     return time_ms > link.checkpoint_ms
@@ -111,9 +111,9 @@ class RelayValidatorsRule(_Unsigned):
                 conflicting_proof
     """
 
-    def execute(self, books: Books, operation: RelayValidators, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RelayValidators, block: BlockContext) -> None:
         turn = ValidatorSetProof(operation.proof, operation.headers, operation.certificate)
-        accept_validators(books, place, operation.ledger, turn)
+        accept_validators(books, block, operation.ledger, turn)
 
 
 class ReportForkRule(_Unsigned):
@@ -127,11 +127,11 @@ class ReportForkRule(_Unsigned):
     refuses     unknown_ledger, link_not_live, wrong_ledger, unknown_epoch, stale_proof, forged_proof, no_fork
     """
 
-    def execute(self, books: Books, operation: ReportFork, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ReportFork, block: BlockContext) -> None:
         ledger, link = operation.ledger, require_link(books, operation.ledger)
         if link.status is not LinkStatus.OPEN:
-            raise Refused(Reason.LINK_NOT_LIVE, f"{link.state_at(place.time_ms)}: {link.name}")
-        chain = accountable_chain(books, place, ledger, link)
+            raise Refused(Reason.LINK_NOT_LIVE, f"{link.state_at(block.time_ms)}: {link.name}")
+        chain = accountable_chain(books, block, ledger, link)
         header, final = chain.final_header(operation.headers, operation.certificate), stored_headers(books, ledger)
         if operation.other_headers:
             other = chain.final_header(operation.other_headers, operation.other_certificate)
@@ -151,8 +151,8 @@ class CheckpointLinkRule(_Unsigned):
     refuses     unknown_ledger
     """
 
-    def execute(self, books: Books, operation: CheckpointLink, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CheckpointLink, block: BlockContext) -> None:
         require_link(books, operation.ledger)
         first = next(books.rows(Awaiting, Awaiting.prefix(operation.ledger)), None)
-        time_ms = place.time_ms if first is None else min(place.time_ms, int.from_bytes(first[0][33:41], "big"))
+        time_ms = block.time_ms if first is None else min(block.time_ms, int.from_bytes(first[0][33:41], "big"))
         books.put(Checkpoint, Checkpoint.key(operation.ledger), Checkpoint(time_ms))

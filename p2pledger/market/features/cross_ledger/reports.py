@@ -17,7 +17,7 @@ from p2pledger.primitives.responses.views import TaskLine
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the open trades of these accounts. After the deadline, somebody must relay a vote or a refusal."""
     for row in open_trades(read.books, accounts):
-        is_overdue = row.status is TradeStatus.EARMARKED and read.place.time_ms > row.deadline_ms
+        is_overdue = row.status is TradeStatus.EARMARKED and read.block.time_ms > row.deadline_ms
         sentence = f"trade {row.id.hex()[:8]} across ledgers is {row.status.name.lower()}, and waits for "
         sentence += waits_for(read, row)
         for account in sorted(accounts & row.accounts):

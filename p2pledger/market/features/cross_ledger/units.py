@@ -99,14 +99,14 @@ def _release(books: Books, row: CrossTradeRow, units: Earmarked) -> None:
         books.put(LimitRow, key, replace(limit, used=limit.used - units.trusted, freed=freed))
 
 
-def conclude(books: Books, place: BlockContext, row: CrossTradeRow) -> None:
+def conclude(books: Books, block: BlockContext, row: CrossTradeRow) -> None:
     """Store a trade after a new vote. If it is decided, finish it now or schedule that."""
     if row.status is not TradeStatus.EARMARKED:
         waits = current_stop(books) is not None or any(_is_closed(books, x.asset) for x in row.units)
         if len(row.units) <= _MAX_INLINE and not row.former and not waits:
-            _finish(books, place, row)
+            _finish(books, block, row)
             return
-        schedule(books, place.time_ms, DueKind.FINISH_CROSS_TRADE, row.id)
+        schedule(books, block.time_ms, DueKind.FINISH_CROSS_TRADE, row.id)
     books.put(CrossTradeRow, trade_key(row.id), row)
 
 
@@ -118,21 +118,21 @@ def _is_closed(books: Books, asset: bytes) -> bool:
     return bool(decode_row(Asset, books.read(Table.ASSETS, asset) or b"").flags & _CLOSED)
 
 
-def finish_trade(books: Books, place: BlockContext, reference: bytes) -> int:
+def finish_trade(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: moves the units of a decided trade. A conversion of one of its assets postpones it."""
     row = trade_of(books, reference)
     if row is None or row.status not in (TradeStatus.SETTLING, TradeStatus.RETURNING):
         return 1
     for units in row.units:
         require_asset(books, units.asset)
-    _finish(books, place, row)
+    _finish(books, block, row)
     return len(row.units) + len(row.former)
 
 
-def _finish(books: Books, place: BlockContext, row: CrossTradeRow) -> None:
+def _finish(books: Books, block: BlockContext, row: CrossTradeRow) -> None:
     settles = row.status is TradeStatus.SETTLING
     status, cause = (TradeStatus.SETTLED, Cause.SETTLEMENT) if settles else (TradeStatus.RETURNED, Cause.RETURN)
-    ended = replace(row, former=(), status=status, finished_ms=place.time_ms)
+    ended = replace(row, former=(), status=status, finished_ms=block.time_ms)
     books.put(CrossTradeRow, trade_key(row.id), ended)
     for account in row.accounts:
         books.put(OpenTradeOf, OpenTradeOf.key(account, row.id), None)
@@ -143,14 +143,14 @@ def _finish(books: Books, place: BlockContext, row: CrossTradeRow) -> None:
         leg = row.legs[units.leg]
         _release(books, row, units)
         route = leg.deliverer, spot_of(row.id, units.leg), leg.receiver if settles else leg.deliverer, FREE_SPOT
-        force(books, place, Movement(units.asset, *route, units.amount, cause, 0))
+        force(books, block, Movement(units.asset, *route, units.amount, cause, 0))
     for number, (units, until_ms) in enumerate((*((x, U64_MAX) for x in row.units), *row.former) if settles else ()):
         leg = row.legs[units.leg]
         held = leg.deliverer, leg.receiver, units.asset, units.amount
-        note_held_claims(books, place, row.id, number, *held, units.since_ms, until_ms)
+        note_held_claims(books, block, row.id, number, *held, units.since_ms, until_ms)
 
 
-def _follow_trade(books: Books, place: BlockContext, change: Change, key: bytes, row: CrossTradeRow) -> None:
+def _follow_trade(books: Books, block: BlockContext, change: Change, key: bytes, row: CrossTradeRow) -> None:
     """Replace a trade's earmarked units by all their outturns. The other ledgers' legs stay as agreed."""
     legs = [units.leg for units in row.units if units.asset == change.asset]
     if not legs or not row.is_open:
@@ -162,9 +162,9 @@ def _follow_trade(books: Books, place: BlockContext, change: Change, key: bytes,
 
         Before rules version 6, the record dates of the other assets did not wait for the outturns.
         """
-        if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-            return old_units_until_ms(books, asset, place.time_ms)
-        return record_ms if asset == change.asset else place.time_ms
+        if block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+            return old_units_until_ms(books, asset, block.time_ms)
+        return record_ms if asset == change.asset else block.time_ms
 
     replaced = [units for units in row.units if units.leg in legs and units.asset in assets]
     kept = [units for units in row.units if units not in replaced]
@@ -178,7 +178,7 @@ def _follow_trade(books: Books, place: BlockContext, change: Change, key: bytes,
     books.put(CrossTradeRow, key, replace(row, units=tuple(kept), former=former))
 
 
-def _scale_caps(books: Books, place: BlockContext, change: Change, key: bytes, link: LedgerLink) -> None:
+def _scale_caps(books: Books, block: BlockContext, change: Change, key: bytes, link: LedgerLink) -> None:
     if change.is_rescaling:
         caps = tuple(
             AssetCap(cap.asset, min(int(cap.amount * change.kept), U64_MAX)) if cap.asset == change.asset else cap

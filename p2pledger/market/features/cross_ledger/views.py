@@ -50,7 +50,7 @@ TRADES_PAGE: Final = 100
 def ledger_links(read: Reading, fields: Fields) -> LedgerLinks:
     """The links to other ledgers."""
     lines = tuple([_link_line(read, key[1:33], link) for key, link in read.books.rows(LedgerLink)])
-    return LedgerLinks(read.place.spec.genesis_hash, read.place.time_ms, lines)
+    return LedgerLinks(read.block.spec.genesis_hash, read.block.time_ms, lines)
 
 
 def _link_line(read: Reading, ledger: bytes, link: LedgerLink) -> LedgerLinkLine:
@@ -62,7 +62,7 @@ def _link_line(read: Reading, ledger: bytes, link: LedgerLink) -> LedgerLinkLine
     return LedgerLinkLine(
         link.name,
         ledger,
-        link.state_at(read.place.time_ms),
+        link.state_at(read.block.time_ms),
         link.epoch,
         link.height,
         stored_headers(books, ledger).get(link.height, b""),
@@ -87,13 +87,13 @@ def awaited_votes(read: Reading, fields: Fields) -> AwaitedVotes:
     cursors = [key[33 : 33 + CURSOR_BYTES] for key, _ in islice(rows, PAGE + 1)]
     trades = listed(read.books, (each[8:] for each in cursors[:PAGE]))
     lines = tuple([AwaitedVote(row.id, row.deadline_ms, row.parts) for row in trades])
-    return AwaitedVotes(read.place.time_ms, lines, cursors[PAGE - 1] if len(cursors) > PAGE else b"")
+    return AwaitedVotes(read.block.time_ms, lines, cursors[PAGE - 1] if len(cursors) > PAGE else b"")
 
 
 def trade_votes(read: Reading, fields: Fields) -> TradeVotes:
     """This ledger's votes on trades across ledgers."""
     rows = (read.books.row(VoteRow, VoteRow.key(trade)) for trade in fields.binaries("trades", 32, most=PAGE))
-    return TradeVotes(read.place.time_ms, tuple([0 if row is None else int(row.vote) for row in rows]))
+    return TradeVotes(read.block.time_ms, tuple([0 if row is None else int(row.vote) for row in rows]))
 
 
 def cross_trade(read: Reading, fields: Fields) -> CrossTrade:
@@ -174,11 +174,11 @@ def waits_for(read: Reading, row: CrossTradeRow) -> str:
 
 
 def _awaited(read: Reading, row: CrossTradeRow, link: LedgerLink) -> str:
-    state = link.state_at(read.place.time_ms)
+    state = link.state_at(read.block.time_ms)
     if state == "closed":
         return f"governance to force the vote of {link.name}, whose link is closed"
     if state != "live":
         return f"governance to renew or close the {state} link to {link.name}"
-    if read.place.time_ms > row.deadline_ms:
+    if read.block.time_ms > row.deadline_ms:
         return f"proof of the vote of {link.name}, where anybody may now refuse it"
     return f"proof of the vote of {link.name}"

@@ -93,22 +93,22 @@ class EarmarkRule:
     def must_sign(self, books: Books, operation: Earmark) -> Iterator[bytes]:
         return iter(dict.fromkeys([leg.deliverer for leg in operation.legs]))
 
-    def execute(self, books: Books, operation: Earmark, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Earmark, block: BlockContext) -> None:
         others, parts = [part.ledger for part in operation.others], operation.parts
-        if operation.ledger != place.spec.genesis_hash:
+        if operation.ledger != block.spec.genesis_hash:
             raise Refused(Reason.WRONG_LEDGER, "the part is for another ledger")
         if operation.ledger in others:
             raise Refused(Reason.BAD_TRADE, "two parts on this ledger")
         trade = trade_id(operation.deadline_ms, parts)
         _require_no_vote(books, trade)
-        _require_in_time(books, place, operation)
-        links = {ledger: require_live(books, place, ledger) for ledger in others}
-        units = tuple([_set_aside(books, place, operation, trade, at, others) for at in range(len(operation.legs))])
+        _require_in_time(books, block, operation)
+        links = {ledger: require_live(books, block, ledger) for ledger in others}
+        units = tuple([_set_aside(books, block, operation, trade, at, others) for at in range(len(operation.legs))])
         party = party_of(books, operation.legs[0].deliverer) or NOBODY
         own = [part.ledger for part in parts].index(operation.ledger)
         votes = tuple([TradeVote.EARMARKED if at == own else TradeVote.NONE for at in range(len(parts))])
         terms = trade, operation.deadline_ms, parts, own, operation.legs
-        row = CrossTradeRow(*terms, party, place.time_ms, votes, units)
+        row = CrossTradeRow(*terms, party, block.time_ms, votes, units)
         for ledger, link in links.items():
             _use_link(books, ledger, link, row)
             books.put(Awaiting, awaiting_key(ledger, row), Awaiting())
@@ -118,8 +118,8 @@ class EarmarkRule:
         books.put(VoteRow, VoteRow.key(trade), _EARMARKED)
 
 
-def _require_in_time(books: Books, place: BlockContext, operation: Earmark) -> None:
-    now_ms = place.time_ms
+def _require_in_time(books: Books, block: BlockContext, operation: Earmark) -> None:
+    now_ms = block.time_ms
     if now_ms > operation.deadline_ms:
         raise Refused(Reason.DEADLINE_PASSED)
     if operation.deadline_ms > now_ms + MAX_TERM_MS:
@@ -134,28 +134,28 @@ def _require_in_time(books: Books, place: BlockContext, operation: Earmark) -> N
 
 
 def _set_aside(
-    books: Books, place: BlockContext, operation: Earmark, trade: bytes, number: int, others: list[bytes]
+    books: Books, block: BlockContext, operation: Earmark, trade: bytes, number: int, others: list[bytes]
 ) -> Earmarked:
     leg, code = operation.legs[number], operation.code
     deliverer, receiver, asset, amount = leg.deliverer, leg.receiver, leg.asset, leg.amount
-    permissions.require(books, place, deliverer, code, asset=asset, amount=amount)
+    permissions.require(books, block, deliverer, code, asset=asset, amount=amount)
     if deliverer == receiver:
         raise Refused(Reason.SAME_ACCOUNT)
     require_unexpelled(books, (receiver,))
     if changes := changes_since(books, asset, operation.as_of_ms):
         # The other side may have earmarked the price of the old units.
         raise Refused(Reason.BAD_TRADE, f"the terms precede the {changes[0].title}")
-    if any(action.ex_ms <= (operation.as_of_ms or place.time_ms) for _, action in ex_actions(books, place, asset)):
+    if any(action.ex_ms <= (operation.as_of_ms or block.time_ms) for _, action in ex_actions(books, block, asset)):
         # The receiver signs nothing here, so it cannot be made to owe the dividend.
         raise Refused(Reason.BAD_TRADE, "ex-dividend: earmark after the record date")
     consents = dict.fromkeys((deliverer, receiver), code)  # The receiver agrees on the other ledger.
-    check_trade(books, place, Trade([TradeLeg(deliverer, receiver, asset, amount)], consents))
+    check_trade(books, block, Trade([TradeLeg(deliverer, receiver, asset, amount)], consents))
     spot = spot_of(trade, number)
-    move(books, place, Movement(asset, deliverer, FREE_SPOT, deliverer, spot, amount, Cause.OWNER, code))
-    ask_guards(books, place, Movement(asset, deliverer, spot, receiver, FREE_SPOT, amount, Cause.OWNER, code), receiver)
+    move(books, block, Movement(asset, deliverer, FREE_SPOT, deliverer, spot, amount, Cause.OWNER, code))
+    ask_guards(books, block, Movement(asset, deliverer, spot, receiver, FREE_SPOT, amount, Cause.OWNER, code), receiver)
     if (limit := trust_limit(books, receiver, asset)) is not None:
         require_within(books, *limit, amount)
-    return reserve(books, others, number, receiver, asset, amount, place.time_ms)
+    return reserve(books, others, number, receiver, asset, amount, block.time_ms)
 
 
 def _use_link(books: Books, ledger: bytes, link: LedgerLink, row: CrossTradeRow) -> None:
@@ -183,21 +183,21 @@ class RefuseTradeRule:
     def must_sign(self, books: Books, operation: RefuseTrade) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: RefuseTrade, place: BlockContext) -> None:
-        trade, deadline_ms, now_ms = operation.id, operation.deadline_ms, place.time_ms
-        others = [part.ledger for part in operation.parts if part.ledger != place.spec.genesis_hash]
+    def execute(self, books: Books, operation: RefuseTrade, block: BlockContext) -> None:
+        trade, deadline_ms, now_ms = operation.id, operation.deadline_ms, block.time_ms
+        others = [part.ledger for part in operation.parts if part.ledger != block.spec.genesis_hash]
         if len(others) == len(operation.parts):
             raise Refused(Reason.WRONG_LEDGER, "the trade has no part on this ledger")
         if deadline_ms > now_ms + MAX_TERM_MS + DAY_MS:  # The day is for a foreign clock that is ahead.
             raise Refused(Reason.BAD_TRADE, "the deadline is more than 31 days ahead")
         _require_no_vote(books, trade)
-        if not _is_named(operation, place.spec.genesis_hash) and now_ms <= deadline_ms:
+        if not _is_named(operation, block.spec.genesis_hash) and now_ms <= deadline_ms:
             raise Refused(Reason.NOT_PERMITTED, "until the deadline, only the trade's accounts refuse")
         if now_ms > deadline_ms and _is_acknowledged(books, others, deadline_ms):
             raise Refused(Reason.DEADLINE_PASSED, "no ledger awaits this vote")
         party = b""
         if operation.witness or operation.headers or operation.certificate or operation.proof:
-            _require_foreign_earmark(books, place, operation, others)
+            _require_foreign_earmark(books, block, operation, others)
         elif add_usage(books, usage_key(NOBODY, party := party_of(books, operation.by) or NOBODY), 1) > MAX_REFUSALS:
             raise Refused(Reason.TOO_MANY_REFUSALS)
         books.put(VoteRow, VoteRow.key(trade), VoteRow(TradeVote.REFUSED))
@@ -214,10 +214,10 @@ def _is_named(operation: RefuseTrade, ledger: bytes) -> bool:
     return by in operation.refusers or any(by in (leg.deliverer, leg.receiver) for leg in operation.legs)
 
 
-def _require_foreign_earmark(books: Books, place: BlockContext, operation: RefuseTrade, others: list[bytes]) -> None:
+def _require_foreign_earmark(books: Books, block: BlockContext, operation: RefuseTrade, others: list[bytes]) -> None:
     if operation.witness not in others or not operation.headers:
         raise Refused(Reason.BAD_TRADE, "a proof needs headers of another ledger of the trade")
-    header = accept_header(books, place, operation.witness, operation.headers, operation.certificate)
+    header = accept_header(books, block, operation.witness, operation.headers, operation.certificate)
     earmark = Table.LEDGER_LINKS, VoteRow.key(operation.id), VOTE_ROWS[TradeVote.EARMARKED]
     if proved_row(header, operation.proof) != earmark:
         raise Refused(Reason.FORGED_PROOF, "it shows no earmark of this trade")
@@ -227,7 +227,7 @@ def forgetting_ms(row: Refusal) -> int:
     return max(row.deadline_ms, row.time_ms) + REFUSAL_KEPT_MS
 
 
-def forget_refusal(books: Books, place: BlockContext, reference: bytes) -> int:
+def forget_refusal(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: deletes a refusal whose deadline has passed."""
     if (row := books.row(Refusal, Refusal.key(reference))) is not None:
         books.put(Refusal, Refusal.key(reference), None)
@@ -243,10 +243,10 @@ def _finished_ms(books: Books, key: bytes, row: CrossTradeRow) -> int | None:
     return max(row.finished_ms, row.deadline_ms + 1)
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: CrossTradeRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: CrossTradeRow) -> int:
     books.put(CrossTradeRow, key, None)
     books.put(VoteRow, VoteRow.key(row.id), None)
-    remember(books, place, row.id)  # So that views say "retired". The deadline bars a second earmark.
+    remember(books, block, row.id)  # So that views say "retired". The deadline bars a second earmark.
     return 2
 
 

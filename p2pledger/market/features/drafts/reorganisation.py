@@ -11,9 +11,9 @@ from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.drafts.rules import DraftRow, names_asset, void_draft
 
 
-def _void(books: Books, place: BlockContext, change: Change, key: bytes, row: DraftRow) -> None:
+def _void(books: Books, block: BlockContext, change: Change, key: bytes, row: DraftRow) -> None:
     if names_asset(row, change.asset):
-        void_draft(books, place, key[1:33], row, change.title)
+        void_draft(books, block, key[1:33], row, change.title)
 
 
 FOLLOWERS: Final = (Follower(DraftRow, Stage.FOLLOW, _void, lambda _: DraftRow.prefix()),)

@@ -128,11 +128,11 @@ class OpenDrafts(PartRow):
 class DraftObserver:
     """A later feature that knows what the operations of a draft mean. It may refuse a posting or an execution."""
 
-    def on_post(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None: ...
+    def on_post(self, books: Books, block: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None: ...
 
-    def on_execute(self, books: Books, place: BlockContext, row: DraftRow) -> None: ...
+    def on_execute(self, books: Books, block: BlockContext, row: DraftRow) -> None: ...
 
-    def on_decline(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow) -> None: ...
+    def on_decline(self, books: Books, block: BlockContext, draft: bytes, row: DraftRow) -> None: ...
 
 
 def drafts_of(books: Books, account: bytes, after: bytes = b"") -> Iterator[tuple[bytes, DraftRow]]:
@@ -180,15 +180,15 @@ class PostDraftRule:
     def must_sign(self, books: Books, operation: PostDraft) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: PostDraft, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PostDraft, block: BlockContext) -> None:
         by, identifier, expires_ms = operation.by, operation.id, operation.expires_ms
-        permissions.require(books, place, by, operation.code)
-        if not place.spec.parameters.least_fee:  # Accounts cost nothing then, so only parties can be counted.
+        permissions.require(books, block, by, operation.code)
+        if not block.spec.parameters.least_fee:  # Accounts cost nothing then, so only parties can be counted.
             require_party(books, by)
         if books.row(DraftRow, DraftRow.key(identifier)) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
-        require_deadline(expires_ms, place)
-        operations = decode_drafted(operation.operations, place)
+        require_deadline(expires_ms, block)
+        operations = decode_drafted(operation.operations, block)
         if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
             raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")
         asked = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
@@ -196,12 +196,12 @@ class PostDraftRule:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
         party, codes = holder_of(books, by), tuple([each.code for each in operations])
         row = DraftRow(by, party, operation.salt, operation.operations, codes, expires_ms, asked, (0,) * len(asked))
-        if place.has(Gate.PRICES_KEEP_THEIR_DATE):
-            row = replace(row, posted_ms=place.time_ms)
+        if block.has(Gate.PRICES_KEEP_THEIR_DATE):
+            row = replace(row, posted_ms=block.time_ms)
         for converting in converting_assets(books):
             if names_asset(row, converting):
-                raise register_closed(books, place, converting)
-        self._observer.on_post(books, place, identifier, row, is_separate=operation.separate)
+                raise register_closed(books, block, converting)
+        self._observer.on_post(books, block, identifier, row, is_separate=operation.separate)
         _count(books, party, 1)
         for account in row.concerned:
             require_account(books, account)
@@ -210,20 +210,20 @@ class PostDraftRule:
         schedule(books, expires_ms + 1, DueKind.DRAFT_EXPIRY, identifier)
 
 
-def require_deadline(expires_ms: int, place: BlockContext) -> None:
-    if expires_ms < place.time_ms:
+def require_deadline(expires_ms: int, block: BlockContext) -> None:
+    if expires_ms < block.time_ms:
         raise Refused(Reason.BAD_DRAFT, "the deadline has passed by the ledger's clock")
-    if expires_ms > place.time_ms + _MOST_DAYS * DAY_MS:
+    if expires_ms > block.time_ms + _MOST_DAYS * DAY_MS:
         raise Refused(Reason.BAD_DRAFT, f"the deadline is more than {_MOST_DAYS} days ahead")
 
 
 def decode_drafted(
-    encoded: tuple[bytes, ...], place: BlockContext, max_bytes: int = MAX_DRAFT_BYTES
+    encoded: tuple[bytes, ...], block: BlockContext, max_bytes: int = MAX_DRAFT_BYTES
 ) -> list[Operation]:
     """Decode the operations of a draft, or refuse with ``bad_draft``."""
     if sum(map(len, encoded)) > max_bytes:
         raise Refused(Reason.BAD_DRAFT, f"a draft has at most {max_bytes} bytes")
-    if len(encoded) >= place.spec.parameters.max_operations:
+    if len(encoded) >= block.spec.parameters.max_operations:
         raise Refused(Reason.BAD_DRAFT, "too many operations for one transaction")
     try:
         operations = [decode_operation(data) for data in encoded]
@@ -231,7 +231,7 @@ def decode_drafted(
         operations = []
     # One refusal for both: a later release knows operations that this one does not, and must answer alike.
     if encode_operations(operations) != encoded or any(
-        one.min_rules_version() > place.rules_version for one in operations
+        one.min_rules_version() > block.rules_version for one in operations
     ):
         raise Refused(Reason.BAD_DRAFT, "an operation is malformed or not in force")
     if any(isinstance(one, APPROVAL_OPERATIONS) for one in operations):
@@ -254,8 +254,8 @@ class SignDraftRule:
     def must_sign(self, books: Books, operation: SignDraft) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SignDraft, place: BlockContext) -> None:
-        row = _require_part(books, place, operation.draft, operation.by)
+    def execute(self, books: Books, operation: SignDraft, block: BlockContext) -> None:
+        row = _require_part(books, block, operation.draft, operation.by)
         if operation.by not in row.asked:
             raise Refused(Reason.BAD_DRAFT, "the draft does not ask this account")
         versions = list(row.versions)
@@ -282,11 +282,11 @@ class ExecuteDraftRule:
     def must_sign(self, books: Books, operation: ExecuteDraft) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ExecuteDraft, place: BlockContext) -> None:
-        row = _require_part(books, place, operation.draft, operation.by)
-        self._observer.on_execute(books, place, row)
+    def execute(self, books: Books, operation: ExecuteDraft, block: BlockContext) -> None:
+        row = _require_part(books, block, operation.draft, operation.by)
+        self._observer.on_execute(books, block, row)
         books.draft_poster = row.by
-        _end(books, place, operation.draft, replace(row, status=DraftStatus.EXECUTED, ended_by=operation.by))
+        _end(books, block, operation.draft, replace(row, status=DraftStatus.EXECUTED, ended_by=operation.by))
 
 
 class DeclineDraftRule:
@@ -305,18 +305,18 @@ class DeclineDraftRule:
     def must_sign(self, books: Books, operation: DeclineDraft) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: DeclineDraft, place: BlockContext) -> None:
-        row = _require_part(books, place, operation.draft, operation.by)
-        self._observer.on_decline(books, place, operation.draft, row)
+    def execute(self, books: Books, operation: DeclineDraft, block: BlockContext) -> None:
+        row = _require_part(books, block, operation.draft, operation.by)
+        self._observer.on_decline(books, block, operation.draft, row)
         row = replace(row, status=DraftStatus.DECLINED, ended_by=operation.by, reason=operation.reason)
-        _end(books, place, operation.draft, row)
+        _end(books, block, operation.draft, row)
 
 
-def expire_draft(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_draft(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: expires a draft after its deadline, and later deletes it."""
     row = _require(books, reference)
     if row.status is DraftStatus.OPEN:
-        _end(books, place, reference, replace(row, status=DraftStatus.EXPIRED))
+        _end(books, block, reference, replace(row, status=DraftStatus.EXPIRED))
         return 1
     books.put(DraftRow, DraftRow.key(reference), None)
     for account in row.concerned:
@@ -333,9 +333,9 @@ def names_asset(row: DraftRow, asset: bytes) -> bool:
     )
 
 
-def void_draft(books: Books, place: BlockContext, identifier: bytes, row: DraftRow, reason: str) -> None:
+def void_draft(books: Books, block: BlockContext, identifier: bytes, row: DraftRow, reason: str) -> None:
     """Let an open draft expire at once."""
-    _end(books, place, identifier, replace(row, status=DraftStatus.EXPIRED, reason=f"void after the {reason}"))
+    _end(books, block, identifier, replace(row, status=DraftStatus.EXPIRED, reason=f"void after the {reason}"))
 
 
 def _require(books: Books, identifier: bytes) -> DraftRow:
@@ -358,17 +358,17 @@ def require_concerned(books: Books, identifier: bytes, account: bytes) -> None:
         raise Refused(Reason.UNKNOWN_DRAFT)
 
 
-def _require_part(books: Books, place: BlockContext, identifier: bytes, account: bytes) -> DraftRow:
+def _require_part(books: Books, block: BlockContext, identifier: bytes, account: bytes) -> DraftRow:
     require_concerned(books, identifier, account)
     row = _require_open(books, identifier)
-    if row.expires_ms < place.time_ms:  # Scheduled tasks may have a backlog.
+    if row.expires_ms < block.time_ms:  # Scheduled tasks may have a backlog.
         raise Refused(Reason.DRAFT_ENDED, "expired")
     return row
 
 
-def _end(books: Books, place: BlockContext, identifier: bytes, row: DraftRow) -> None:
+def _end(books: Books, block: BlockContext, identifier: bytes, row: DraftRow) -> None:
     """End a draft. Its row outlasts its deadline, so the same identifier can never be posted again."""
-    books.put(DraftRow, DraftRow.key(identifier), replace(row, operations=(), ended_height=place.height))
+    books.put(DraftRow, DraftRow.key(identifier), replace(row, operations=(), ended_height=block.height))
     _count(books, row.party, -1)
     unschedule(books, row.expires_ms + 1, DueKind.DRAFT_EXPIRY, identifier)
     schedule(books, row.expires_ms + KEPT_MS, DueKind.DRAFT_EXPIRY, identifier)

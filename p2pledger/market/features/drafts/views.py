@@ -49,10 +49,10 @@ def posted_drafts(read: Reading, fields: Fields) -> DraftList:
         if lines and lines[-1].id == identifier:
             continue
         if size >= _PAGE_BYTES:
-            return DraftList(read.place.time_ms, tuple(lines), lines[-1].id)
+            return DraftList(read.block.time_ms, tuple(lines), lines[-1].id)
         lines.append(_line(read, identifier, row))
         size += _LINE_BYTES + sum(map(len, row.operations))
-    return DraftList(read.place.time_ms, tuple(lines), b"")
+    return DraftList(read.block.time_ms, tuple(lines), b"")
 
 
 def draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -65,7 +65,7 @@ def draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 def failed_draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the drafts that these accounts have posted or signed, and that expired or another party declined."""
-    now_ms = read.place.time_ms
+    now_ms = read.block.time_ms
     drafts = {identifier: row for account in accounts for identifier, row in drafts_of(read.books, account)}
     for identifier, row in drafts.items():
         has_failed = row.status in (DraftStatus.DECLINED, DraftStatus.EXPIRED) and row.ended_by not in accounts

@@ -39,7 +39,7 @@ def fulfilments_in(columns: core.Columns) -> Iterator[int]:
     return compress(range(columns.count), columns.work(_COUNT_FULFILMENTS))
 
 
-def claim_deferred(state: Readable, signed: SignedTransaction, place: BlockContext) -> Books:
+def claim_deferred(state: Readable, signed: SignedTransaction, block: BlockContext) -> Books:
     """Claim the hash locks whose secrets a deferred transaction reveals, and return books with those changes.
 
     Only the beneficiary's signature counts toward an escrow's conditions, because other signers may have agreed only in
@@ -47,14 +47,14 @@ def claim_deferred(state: Readable, signed: SignedTransaction, place: BlockConte
     transaction. That owner knows the secret already.
     """
     books, transaction = Books(state), signed.transaction
-    for operation in transaction.operations if place.has(Gate.HASH_LOCKS_KEEP_DEADLINE) else ():
+    for operation in transaction.operations if block.has(Gate.HASH_LOCKS_KEEP_DEADLINE) else ():
         if not isinstance(operation, FulfilEscrow) or (row := books.row(EscrowRow, operation.escrow)) is None:
             continue
         is_unclaimed = row.status is EscrowStatus.OPEN and not row.is_claimed
         if row.preimage_hash and is_unclaimed and not _acts_for_owner(books, transaction.fee_payer, row):
-            has_signed = row.beneficiary in operation.signers and _has_signed(books, row.beneficiary, signed, place)
+            has_signed = row.beneficiary in operation.signers and _has_signed(books, row.beneficiary, signed, block)
             signers = (row.beneficiary,) if has_signed else ()
-            claim_if_proved(books, place, replace(operation, signers=signers), row)
+            claim_if_proved(books, block, replace(operation, signers=signers), row)
     books.encode_rows()  # Here, so that the caller contains a fault.
     return books
 
@@ -63,12 +63,12 @@ def _acts_for_owner(books: Books, sender: bytes, row: EscrowRow) -> bool:
     return sender != row.beneficiary and same_party(books, sender, row.account)
 
 
-def _has_signed(books: Books, account: bytes, signed: SignedTransaction, place: BlockContext) -> bool:
+def _has_signed(books: Books, account: bytes, signed: SignedTransaction, block: BlockContext) -> bool:
     """Return whether an account has signed a transaction that is still valid.
 
     A block may defer a transaction before any check, and an expired or executed one carries no consent.
     """
     valid_until, row = signed.transaction.valid_until, books.account(account)
-    is_valid = place.height <= valid_until <= place.height + place.spec.parameters.replay_window
+    is_valid = block.height <= valid_until <= block.height + block.spec.parameters.replay_window
     is_new = books.read(Table.REPLAY, replay_key(valid_until, signed.id)) is None
     return is_valid and is_new and row is not None and row.policy.satisfied_by(signed.signers)

@@ -14,7 +14,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
 
-def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: EscrowRow) -> None:
+def _follow(books: Books, block: BlockContext, change: Change, key: bytes, row: EscrowRow) -> None:
     contents, spot = row.contents, Spot(Bucket.ESCROWED, key)
     owners = [owner for asset, owner in contents if asset == change.asset]
     if not owners:
@@ -23,12 +23,12 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
         contents[change.asset, owner] = 0
         contents |= {(asset, owner): amount for asset, amount in change.in_spot(books, owner, spot).items()}
     agreed, row = row.agreed_asset or row.asset, row.holding(contents)
-    if row.asset != agreed and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if row.asset != agreed and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         row = replace(row, agreed_asset=agreed)
     if row.parts:
         books.put(EscrowRow, key, row)
     else:
-        give_back(books, place, key, row, EscrowStatus.EXPIRED, 0)
+        give_back(books, block, key, row, EscrowStatus.EXPIRED, 0)
 
 
 FOLLOWERS: Final = (Follower(EscrowRow, Stage.FOLLOW, _follow),)

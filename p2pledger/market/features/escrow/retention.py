@@ -24,9 +24,9 @@ def _finished_ms(books: Books, key: bytes, row: EscrowRow) -> int | None:
     return None if row.status is EscrowStatus.OPEN else row.ended_ms
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: EscrowRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: EscrowRow) -> int:
     books.put(EscrowRow, key, None)
-    remember(books, place, key, row.expires_ms // DAY_MS)  # After that day its own expiry refuses it.
+    remember(books, block, key, row.expires_ms // DAY_MS)  # After that day its own expiry refuses it.
     return 1
 
 

@@ -141,8 +141,8 @@ class EscrowRow(TableRow):
         outturns = tuple([each for each in parts if each.asset != asset])
         return replace(self, asset=asset, amount=sum(amount for _, amount in own), parts=own, outturns=outturns)
 
-    def ended(self, place: BlockContext, status: EscrowStatus) -> EscrowRow:
-        return replace(self, parts=(), outturns=(), status=status, ended_height=place.height, ended_ms=place.time_ms)
+    def ended(self, block: BlockContext, status: EscrowStatus) -> EscrowRow:
+        return replace(self, parts=(), outturns=(), status=status, ended_height=block.height, ended_ms=block.time_ms)
 
 
 def _due_ms(row: EscrowRow) -> int:
@@ -181,9 +181,9 @@ class OpenEscrowRule:
     def must_sign(self, books: Books, operation: OpenEscrow) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: OpenEscrow, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: OpenEscrow, block: BlockContext) -> None:
         account, asset, amount, identifier = operation.account, operation.asset, operation.amount, operation.id
-        permissions.require(books, place, account, operation.code, asset=asset, amount=amount)
+        permissions.require(books, block, account, operation.code, asset=asset, amount=amount)
         require_amount(amount)
         require_account(books, operation.beneficiary)
         require_no_pool_account(books, operation.beneficiary)
@@ -192,12 +192,12 @@ class OpenEscrowRule:
         require_asset(books, asset)
         for signer in operation.signers:
             require_account(books, signer)
-        _require_sound(operation, place)
+        _require_sound(operation, block)
         if books.row(EscrowRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
         spot = Spot(Bucket.ESCROWED, identifier)
-        move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
+        move(books, block, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
         row = EscrowRow(
             account,
             asset,
@@ -209,20 +209,20 @@ class OpenEscrowRule:
             operation.after_height,
             operation.preimage_hash,
             operation.expires_ms,
-            place.height,
-            place.time_ms,
+            block.height,
+            block.time_ms,
             ((account, amount),),
         )
         books.put(EscrowRow, identifier, row)
         schedule(books, _due_ms(row), DueKind.ESCROW_EXPIRY, identifier)
 
 
-def _require_sound(operation: OpenEscrow, place: BlockContext) -> None:
+def _require_sound(operation: OpenEscrow, block: BlockContext) -> None:
     if not (operation.signers or operation.after_ms or operation.after_height or operation.preimage_hash):
         raise Refused(Reason.BAD_ESCROW, rule="no condition")
     if bool(operation.threshold) != bool(operation.signers) or operation.threshold > len(operation.signers):
         raise Refused(Reason.BAD_ESCROW, rule="signers and threshold")
-    if operation.expires_ms < max(place.time_ms, operation.after_ms):
+    if operation.expires_ms < max(block.time_ms, operation.after_ms):
         raise Refused(Reason.BAD_ESCROW, rule="expiry")
 
 
@@ -241,46 +241,46 @@ class FulfilEscrowRule:
     def must_sign(self, books: Books, operation: FulfilEscrow) -> Iterator[bytes]:
         yield from operation.signers
 
-    def execute(self, books: Books, operation: FulfilEscrow, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: FulfilEscrow, block: BlockContext) -> None:
         identifier, row = operation.escrow, _require_escrow(books, operation.escrow)
-        if row.preimage_hash and not row.is_claimed and place.has(Gate.HASH_LOCKS_KEEP_DEADLINE):
-            _require_conditions(row, operation, place)
-            _claim(books, place, identifier, replace(row, preimage=operation.preimage))
+        if row.preimage_hash and not row.is_claimed and block.has(Gate.HASH_LOCKS_KEEP_DEADLINE):
+            _require_conditions(row, operation, block)
+            _claim(books, block, identifier, replace(row, preimage=operation.preimage))
             return
-        permissions.require(books, place, row.beneficiary, operation.code, asset=row.asset, amount=row.amount)
+        permissions.require(books, block, row.beneficiary, operation.code, asset=row.asset, amount=row.amount)
         if not row.is_claimed:
-            _require_conditions(row, operation, place)
+            _require_conditions(row, operation, block)
         elif operation.preimage not in (b"", row.preimage):
             raise Refused(Reason.CONDITIONS_UNMET, rule="preimage")
-        _require_permissions(books, place, row.beneficiary, [(each.asset, each.amount) for each in row.outturns])
+        _require_permissions(books, block, row.beneficiary, [(each.asset, each.amount) for each in row.outturns])
         if (stop := current_stop(books)) is not None:
             raise Refused(Reason.MARKET_STOPPED, name_of(stop.order))
-        _deliver(books, place, identifier, row)
+        _deliver(books, block, identifier, row)
 
 
-def _require_permissions(books: Books, place: BlockContext, beneficiary: bytes, units: list[tuple[bytes, int]]) -> None:
+def _require_permissions(books: Books, block: BlockContext, beneficiary: bytes, units: list[tuple[bytes, int]]) -> None:
     for asset, amount in units:
-        permissions.require(books, place, beneficiary, FulfilEscrow.code, asset=asset, amount=amount)
+        permissions.require(books, block, beneficiary, FulfilEscrow.code, asset=asset, amount=amount)
 
 
-def _claim(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
+def _claim(books: Books, block: BlockContext, identifier: bytes, row: EscrowRow) -> None:
     """Deliver a hash lock whose conditions are met, or record the claim."""
-    is_paused = current_stop(books) is not None or _is_closed(books, row) or is_record_date_overdue(books, place)
-    if is_paused or not _try_delivery(books, place, identifier, row):
-        retry_ms = place.time_ms + (0 if is_paused else _RETRY_MS)  # A pause postpones the task until its end.
-        _reschedule(books, identifier, row, replace(row, claimed_ms=place.time_ms, retry_ms=retry_ms))
+    is_paused = current_stop(books) is not None or _is_closed(books, row) or is_record_date_overdue(books, block)
+    if is_paused or not _try_delivery(books, block, identifier, row):
+        retry_ms = block.time_ms + (0 if is_paused else _RETRY_MS)  # A pause postpones the task until its end.
+        _reschedule(books, identifier, row, replace(row, claimed_ms=block.time_ms, retry_ms=retry_ms))
 
 
-def claim_if_proved(books: Books, place: BlockContext, operation: FulfilEscrow, row: EscrowRow) -> None:
+def claim_if_proved(books: Books, block: BlockContext, operation: FulfilEscrow, row: EscrowRow) -> None:
     """Mark a hash lock as claimed if its conditions are met, without delivering its units.
 
     The delivery is scheduled for later, which leaves time to send the proof again.
     """
     try:
-        _require_conditions(row, operation, place)
+        _require_conditions(row, operation, block)
     except Refused:
         return
-    claimed = replace(row, preimage=operation.preimage, claimed_ms=place.time_ms, retry_ms=place.time_ms + _RETRY_MS)
+    claimed = replace(row, preimage=operation.preimage, claimed_ms=block.time_ms, retry_ms=block.time_ms + _RETRY_MS)
     _reschedule(books, operation.escrow, row, claimed)
 
 
@@ -292,13 +292,13 @@ def _is_closed(books: Books, row: EscrowRow) -> bool:
     return any(books.row(Closure, Closure.key(asset)) is not None for asset, _ in row.contents)
 
 
-def _try_delivery(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> bool:
+def _try_delivery(books: Books, block: BlockContext, identifier: bytes, row: EscrowRow) -> bool:
     """Deliver all the units, or change nothing and return False."""
     mark, units = books.savepoint(), [(row.asset, row.amount), *((each.asset, each.amount) for each in row.outturns)]
     was_deferred = books.is_deferred
     try:
-        _require_permissions(books, place, row.beneficiary, units)
-        _deliver(books, place, identifier, row)
+        _require_permissions(books, block, row.beneficiary, units)
+        _deliver(books, block, identifier, row)
     except Refused:
         books.roll_back_to(mark)
         books.is_deferred = was_deferred  # A count of holders must not defer a claim: it may outlast the deadline.
@@ -306,26 +306,26 @@ def _try_delivery(books: Books, place: BlockContext, identifier: bytes, row: Esc
     return True
 
 
-def _deliver(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
+def _deliver(books: Books, block: BlockContext, identifier: bytes, row: EscrowRow) -> None:
     spot, operation = Spot(Bucket.ESCROWED, identifier), FulfilEscrow.code
     for (asset, owner), amount in row.contents.items():
         if row.agreed_asset:
-            holders.require_entitled(books, place, row.agreed_asset, owner, row.beneficiary)
+            holders.require_entitled(books, block, row.agreed_asset, owner, row.beneficiary)
         route, is_outturn = (owner, spot, row.beneficiary, FREE_SPOT), asset != (row.agreed_asset or row.asset)
-        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation, is_outturn=is_outturn))
-    books.put(EscrowRow, identifier, row.ended(place, EscrowStatus.FULFILLED))
+        move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation, is_outturn=is_outturn))
+    books.put(EscrowRow, identifier, row.ended(block, EscrowStatus.FULFILLED))
     unschedule(books, _due_ms(row), DueKind.ESCROW_EXPIRY, identifier)
 
 
-def _require_conditions(row: EscrowRow, operation: FulfilEscrow, place: BlockContext) -> None:
+def _require_conditions(row: EscrowRow, operation: FulfilEscrow, block: BlockContext) -> None:
     """Refuse unless all of an escrow's conditions are met. ``conditions_unmet`` names the first that is not."""
-    if place.time_ms > row.expires_ms:
+    if block.time_ms > row.expires_ms:
         raise Refused(Reason.ESCROW_ENDED, rule="it has expired")
     if row.threshold and len(set(operation.signers) & set(row.signers)) < row.threshold:
         raise Refused(Reason.CONDITIONS_UNMET, rule="signatures")
-    if place.time_ms < row.after_ms:
+    if block.time_ms < row.after_ms:
         raise Refused(Reason.CONDITIONS_UNMET, rule="time")
-    if place.height < row.after_height:
+    if block.height < row.after_height:
         raise Refused(Reason.CONDITIONS_UNMET, rule="height")
     if row.preimage_hash and hashlib.sha256(operation.preimage).digest() != row.preimage_hash:
         raise Refused(Reason.CONDITIONS_UNMET, rule="preimage")
@@ -344,24 +344,24 @@ class ReturnEscrowRule:
     def must_sign(self, books: Books, operation: ReturnEscrow) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ReturnEscrow, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ReturnEscrow, block: BlockContext) -> None:
         row = _require_escrow(books, operation.escrow)
         if operation.by != row.beneficiary:
             raise Refused(Reason.NOT_PERMITTED, rule="the beneficiary renounces")
-        permissions.require(books, place, operation.by, operation.code, asset=row.asset, amount=row.amount)
-        give_back(books, place, operation.escrow, row, EscrowStatus.RETURNED, operation.code)
+        permissions.require(books, block, operation.by, operation.code, asset=row.asset, amount=row.amount)
+        give_back(books, block, operation.escrow, row, EscrowStatus.RETURNED, operation.code)
 
 
 def give_back(
-    books: Books, place: BlockContext, identifier: bytes, row: EscrowRow, status: EscrowStatus, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: EscrowRow, status: EscrowStatus, operation: int
 ) -> None:
     """End an escrow, and return each part to its owner's free units. No guard can refuse this."""
     # End the escrow before freeing its units, because a regulatory order may take them then.
-    books.put(EscrowRow, identifier, row.ended(place, status))
+    books.put(EscrowRow, identifier, row.ended(block, status))
     unschedule(books, _due_ms(row), DueKind.ESCROW_EXPIRY, identifier)
     spot = Spot(Bucket.ESCROWED, identifier)
     for (asset, owner), amount in row.contents.items():
-        move(books, place, Movement(asset, owner, spot, owner, FREE_SPOT, amount, Cause.RETURN, operation))
+        move(books, block, Movement(asset, owner, spot, owner, FREE_SPOT, amount, Cause.RETURN, operation))
 
 
 def pass_on(books: Books, identifier: bytes, source: bytes, target: bytes, amount: int, asset: bytes = b"") -> None:
@@ -382,33 +382,33 @@ def _settled_contents(books: Books, row: EscrowRow) -> dict[tuple[bytes, bytes],
     return row.contents
 
 
-def expire_escrow(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_escrow(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: delivers a claimed escrow, returns an expired one, or extends it by a day if it is stopped."""
     row = books.row(EscrowRow, reference)
     if row is None or row.status is not EscrowStatus.OPEN:
         return 1
     contents = _settled_contents(books, row)
     if row.is_claimed:
-        _serve_claim(books, place, reference, row)
-    elif _is_extended(books, place, reference, row):
-        _reschedule(books, reference, row, replace(row, expires_ms=min(place.time_ms + DAY_MS, U64_MAX)))
+        _serve_claim(books, block, reference, row)
+    elif _is_extended(books, block, reference, row):
+        _reschedule(books, reference, row, replace(row, expires_ms=min(block.time_ms + DAY_MS, U64_MAX)))
     else:
-        give_back(books, place, reference, row, EscrowStatus.EXPIRED, 0)
+        give_back(books, block, reference, row, EscrowStatus.EXPIRED, 0)
     return len(contents)
 
 
-def _serve_claim(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
-    if not _try_delivery(books, place, identifier, row):
-        wait_ms = max(_RETRY_MS, (place.time_ms - row.claimed_ms) // _BACKOFF)
-        _reschedule(books, identifier, row, replace(row, retry_ms=place.time_ms + wait_ms))
+def _serve_claim(books: Books, block: BlockContext, identifier: bytes, row: EscrowRow) -> None:
+    if not _try_delivery(books, block, identifier, row):
+        wait_ms = max(_RETRY_MS, (block.time_ms - row.claimed_ms) // _BACKOFF)
+        _reschedule(books, identifier, row, replace(row, retry_ms=block.time_ms + wait_ms))
 
 
-def _is_extended(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> bool:
-    if row.preimage_hash and place.has(Gate.HASH_LOCKS_KEEP_DEADLINE):
+def _is_extended(books: Books, block: BlockContext, identifier: bytes, row: EscrowRow) -> bool:
+    if row.preimage_hash and block.has(Gate.HASH_LOCKS_KEEP_DEADLINE):
         return False
     spot = Spot(Bucket.ESCROWED, identifier)
-    holds = (held for asset, owner in row.contents for held in holds_on(books, place, asset, owner, spot))
-    return any(held.stay for held in holds) or stopped_ms(books, place, row.expires_ms) > 0
+    holds = (held for asset, owner in row.contents for held in holds_on(books, block, asset, owner, spot))
+    return any(held.stay for held in holds) or stopped_ms(books, block, row.expires_ms) > 0
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -65,7 +65,7 @@ def describe_fill(book: BookRow, seller: bytes, buyer: bytes, quantity: int, pri
 
 def require_may_fill(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     book: BookRow,
     identifier: bytes,
     order: TradingOrder,
@@ -84,11 +84,11 @@ def require_may_fill(
     require_unexpelled(books, [account])
     if book.members_only and books.row(Trader, Trader.key(book.venue, holder_of(books, account))) is None:
         raise Refused(Reason.NOT_PERMITTED, f"book {book.symbol} is for members")
-    permissions.require(books, place, account, EnterTradingOrder.code, asset=book.security, amount=order.quantity)
+    permissions.require(books, block, account, EnterTradingOrder.code, asset=book.security, amount=order.quantity)
     sides = (UNKNOWN_COUNTERPARTY, account) if is_bid else (account, UNKNOWN_COUNTERPARTY)
-    check_trade(books, place, describe_fill(book, *sides, order.quantity, order.price))
+    check_trade(books, block, describe_fill(book, *sides, order.quantity, order.price))
     units, money = (book.security, quantity + bought_before), (book.money, book.value_of(quantity, price))
     (given, given_amount), (taken, taken_amount) = (money, units) if is_bid else (units, money)
-    require_current_price(books, place, taken, order.entered_ms)
-    ask_guards(books, place, delivery(identifier, given, account, counterparty, given_amount), account)
-    ask_guards(books, place, delivery(identifier, taken, counterparty, account, taken_amount), account)
+    require_current_price(books, block, taken, order.entered_ms)
+    ask_guards(books, block, delivery(identifier, given, account, counterparty, given_amount), account)
+    ask_guards(books, block, delivery(identifier, taken, counterparty, account, taken_amount), account)

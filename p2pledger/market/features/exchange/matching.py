@@ -83,8 +83,8 @@ class Depth(NamedTuple):
 class OrderBook:
     """One book, as a transaction or a scheduled task sees it. Every change is written to ``books`` at once."""
 
-    def __init__(self, books: Books, place: BlockContext, identifier: bytes) -> None:
-        self.books, self.place, self.id = books, place, identifier
+    def __init__(self, books: Books, block: BlockContext, identifier: bytes) -> None:
+        self.books, self.block, self.id = books, block, identifier
         self.row = require_book(books, identifier)
 
     def store(self, row: BookRow) -> None:
@@ -122,7 +122,7 @@ class OrderBook:
         """Mark the transaction as unusual if flags of the book's assets or of the account keep the core from executing
         the order.
         """
-        books, row, effort = self.books, self.row, self.place.effort
+        books, row, effort = self.books, self.row, self.block.effort
         if effort.is_still_simple:
             flags, reserved = trading_flags(books, account), row.money if side is Side.BUY else row.security
             is_guarded = (
@@ -137,7 +137,7 @@ class OrderBook:
         asset, amount = self.row.reserve_for(order)
         require_no_overflow(0, amount)
         spot, code = Spot(Bucket.ESCROWED, identifier), EnterTradingOrder.code
-        move(books, self.place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code))
+        move(books, self.block, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code))
         self._count(order, order.remaining, 1)
         books.put(OpenOrder, OpenOrder.key(identifier), OpenOrder(order))
         books.put(Queued, Queued.key(side_key(self.id, order.side), position_of(order)), Queued(identifier))
@@ -154,8 +154,8 @@ class OrderBook:
         books.put(Queued, Queued.key(side_key(self.id, order.side), position_of(order)), None)
         if order.expires_ms:
             unschedule(books, order.expires_ms + 1, DueKind.TRADING_ORDER_EXPIRY, identifier)
-        finished = FinishedOrder(order, status, int(reason), rule, self.place.time_ms)
-        books.put(FinishedOrder, FinishedOrder.key(day_key(self.place.time_ms), identifier), finished)
+        finished = FinishedOrder(order, status, int(reason), rule, self.block.time_ms)
+        books.put(FinishedOrder, FinishedOrder.key(day_key(self.block.time_ms), identifier), finished)
 
     def cancel(self, resting: Resting, refusal: Refused) -> None:
         """Cancel an order that a rule refuses. If the refusal only defers the transaction, raise it again instead."""
@@ -165,7 +165,7 @@ class OrderBook:
 
     def expire(self, resting: Resting) -> bool:
         """End an order whose time has passed, even if its task is still in a backlog. Return whether it has."""
-        is_expired = 0 < resting.order.expires_ms < self.place.time_ms
+        is_expired = 0 < resting.order.expires_ms < self.block.time_ms
         if is_expired:
             self.finish(resting, TradingOrderStatus.EXPIRED)
         return is_expired
@@ -182,23 +182,23 @@ class OrderBook:
         quantity, price = min(older.order.remaining, newer.order.remaining), auction_price or older.order.price
         for own, opposite in (older, newer), (newer, older):
             try:
-                require_may_fill(self.books, self.place, self.row, *own, quantity, price, opposite.order.account)
+                require_may_fill(self.books, self.block, self.row, *own, quantity, price, opposite.order.account)
             except Refused as refusal:
-                self.place.effort.is_unusual = True
+                self.block.effort.is_unusual = True
                 self.cancel(own, refusal)
                 return
         self._fill(*((older, newer) if older.order.side is Side.BUY else (newer, older)), quantity, price)
 
     def _fill(self, bid: Resting, ask: Resting, quantity: int, price: int) -> None:
         books, row, buyer, seller = self.books, self.row, bid.order.account, ask.order.account
-        value, effort = row.value_of(quantity, price), self.place.effort
+        value, effort = row.value_of(quantity, price), self.block.effort
         if effort.is_still_simple and (flags := account_flags(books, buyer, seller)):
             effort.is_unusual |= any(
                 is_concerned(books, flags, each, buyer, seller) for each in (row.security, row.money)
             )
-        move(books, self.place, delivery(ask.id, row.security, seller, buyer, quantity))
-        move(books, self.place, delivery(bid.id, row.money, buyer, seller, value))
-        note_ex_claims(books, self.place, describe_fill(row, seller, buyer, quantity, price))
+        move(books, self.block, delivery(ask.id, row.security, seller, buyer, quantity))
+        move(books, self.block, delivery(bid.id, row.money, buyer, seller, value))
+        note_ex_claims(books, self.block, describe_fill(row, seller, buyer, quantity, price))
         if bid.order.price > price:
             self._release(bid, row.money, row.value_of(quantity, bid.order.price) - value, EnterTradingOrder.code)
         for identifier, before in bid, ask:
@@ -224,7 +224,7 @@ class OrderBook:
 
     def _release(self, resting: Resting, asset: bytes, amount: int, code: int) -> None:
         account, spot = resting.order.account, Spot(Bucket.ESCROWED, resting.id)
-        move(self.books, self.place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, code))
+        move(self.books, self.block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, code))
 
     def _count(self, order: TradingOrder, quantity: int, count: int) -> None:
         """Add a quantity and a number of orders to an order's price level, and the quantity to the total of its
@@ -241,15 +241,15 @@ class OrderBook:
         self.books.put(Level, key, level if level.count else None)
 
 
-def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_order(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends an order whose time has passed."""
     if (order := open_order(books, reference)) is not None:
-        OrderBook(books, place, order.book).expire(Resting(reference, order))
+        OrderBook(books, block, order.book).expire(Resting(reference, order))
     return 1
 
 
-def withdraw_for_order(books: Books, place: BlockContext, identifier: bytes) -> None:
+def withdraw_for_order(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Cancel a trading order from whose reserve a regulatory order takes units."""
     order = open_order(books, identifier)
     assert order is not None, "units are reserved for a trading order that is not open"
-    OrderBook(books, place, order.book).cancel(Resting(identifier, order), Refused(Reason.ORDER_STOPS, "seizure"))
+    OrderBook(books, block, order.book).cancel(Resting(identifier, order), Refused(Reason.ORDER_STOPS, "seizure"))

@@ -36,7 +36,7 @@ class BidSweep(PartRow):
     after: bytes = b""
 
 
-def cancel_old_bids(books: Books, place: BlockContext, reference: bytes) -> int:
+def cancel_old_bids(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: reads the next page of one book's bids. It cancels none if the dividend was withdrawn."""
     security, key = reference[:16], BidSweep.key(reference)
     sweep = books.row(BidSweep, key) or BidSweep()
@@ -44,16 +44,16 @@ def cancel_old_bids(books: Books, place: BlockContext, reference: bytes) -> int:
     if listed is None:
         books.put(BidSweep, key, None)
         return 1
-    book = OrderBook(books, place, listed[0][49:81])
+    book = OrderBook(books, block, listed[0][49:81])
     bids = list(islice(book.queue(Side.BUY, sweep.after if sweep.book == book.id else b""), PAGE))
     for bid in bids:
         try:
-            require_current_price(books, place, security, bid.order.entered_ms)
+            require_current_price(books, block, security, bid.order.entered_ms)
         except Refused as refusal:
             book.cancel(bid, refusal)
     if len(bids) == PAGE:
         books.put(BidSweep, key, BidSweep(sweep.finished, book.id, position_of(bids[-1].order)))
     else:
         books.put(BidSweep, key, BidSweep(listed[0]))
-    schedule(books, place.time_ms, DueKind.CANCEL_OLD_BIDS, reference)
+    schedule(books, block.time_ms, DueKind.CANCEL_OLD_BIDS, reference)
     return 1 + len(bids)

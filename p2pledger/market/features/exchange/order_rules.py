@@ -2,7 +2,7 @@
 
 An order's work charge covers its first ``INCLUDED_MATCHES``. Further ones draw on the block's ``MatchBudget``, even if
 the transaction fails later. An order that needs more than that, or than ``MAX_MATCHES``, keeps its priority and
-continues in a scheduled task (``uncrossing.py``). So does one that exceeds its transaction's ``Effort``.
+continues in a scheduled task (``uncrossing.py``). So does one that exceeds its transaction's ``WorkMeter``.
 
 The core executes both operations (``native/exchange/``): keep both in sync.
 """
@@ -79,21 +79,21 @@ _ORDERED: Final = int(AccountFlag.ORDERED)
 _IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
 
 
-def forget_finished_orders(branch: core.Branch, place: BlockContext, limit: int | None) -> None:
+def forget_finished_orders(branch: core.Branch, block: BlockContext, limit: int | None) -> None:
     """Delete the orders that ended before yesterday (UTC). No rule reads them any more."""
-    branch.delete_below(FinishedOrder.table, FinishedOrder.prefix(day_key(place.time_ms, 1)), limit)
+    branch.delete_below(FinishedOrder.table, FinishedOrder.prefix(day_key(block.time_ms, 1)), limit)
 
 
-def _require_open(books: Books, place: BlockContext, identifier: bytes) -> Resting:
+def _require_open(books: Books, block: BlockContext, identifier: bytes) -> Resting:
     if (order := open_order(books, identifier)) is not None:
         return Resting(identifier, order)
-    if (finished := finished_order(books, place.time_ms, identifier)) is not None:
+    if (finished := finished_order(books, block.time_ms, identifier)) is not None:
         raise Refused(Reason.TRADING_ORDER_ENDED, finished.status.name.lower())
     raise Refused(Reason.UNKNOWN_TRADING_ORDER)
 
 
 def _require_unlocked(book: OrderBook, order: TradingOrder) -> None:
-    if book.row.phase is BookPhase.LOCKED_CALL and book.place.time_ms - order.entered_ms < MAX_LOCK_MS:
+    if book.row.phase is BookPhase.LOCKED_CALL and book.block.time_ms - order.entered_ms < MAX_LOCK_MS:
         raise Refused(Reason.BOOK_CLOSED, "a locked call takes no cancellations")
 
 
@@ -116,59 +116,59 @@ class EnterTradingOrderRule:
     def must_sign(self, books: Books, operation: EnterTradingOrder) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: EnterTradingOrder, place: BlockContext) -> None:
-        book, identifier = OrderBook(books, place, operation.book), operation.id
+    def execute(self, books: Books, operation: EnterTradingOrder, block: BlockContext) -> None:
+        book, identifier = OrderBook(books, block, operation.book), operation.id
         row, account = book.row, operation.account or operation.by
         book.note_flags(account, operation.side)
-        position = None if account == operation.by else _require_may_sign_for(books, place, operation, row)
+        position = None if account == operation.by else _require_may_sign_for(books, block, operation, row)
         if row.is_halted or row.phase in (BookPhase.CLOSED, BookPhase.DELISTED):
             raise Refused(Reason.BOOK_CLOSED, "halted" if row.is_halted else row.phase.name.lower())
-        if row.is_past_close(place.time_ms):
+        if row.is_past_close(block.time_ms):
             raise Refused(Reason.BOOK_CLOSED, "closed")
         require_idle(book)
         require_tradable(books, row)
         if asset := asset_being_counted(books, row):
             raise until_counted(books, asset)
-        if open_order(books, identifier) or finished_order(books, place.time_ms, identifier):
+        if open_order(books, identifier) or finished_order(books, block.time_ms, identifier):
             raise Refused(Reason.IDENTIFIER_USED)
         ticker, price = book.ticker, _limit_of(operation, row)
-        _require_sound(books, place, operation, row)
-        place.effort.is_unusual |= row.value_of(operation.quantity, price) > U64_MAX
+        _require_sound(books, block, operation, row)
+        block.effort.is_unusual |= row.value_of(operation.quantity, price) > U64_MAX
         order = TradingOrder(
             *(book.id, account, operation.side, price, operation.quantity, 0, 0, ticker.sequence + 1),
-            *(operation.time_in_force, operation.expires_ms, operation.self_trade, place.time_ms),
+            *(operation.time_in_force, operation.expires_ms, operation.self_trade, block.time_ms),
             *(account != operation.by, operation.reference, operation.replaces),
         )
         book.store_ticker(replace(ticker, sequence=order.sequence))
         released = 0
         if operation.replaces:
-            old = _require_open(books, place, operation.replaces)
+            old = _require_open(books, block, operation.replaces)
             order, released = _replace(book, old, order), row.reserve_for(old.order)[1] * old.order.is_by_venue
         if position is not None:
-            _draw_position(books, place, position, row.reserve_for(order)[1], released)
+            _draw_position(books, block, position, row.reserve_for(order)[1], released)
         book.add(identifier, order)
-        require_may_fill(books, place, row, identifier, order, order.remaining, order.price)
+        require_may_fill(books, block, row, identifier, order, order.remaining, order.price)
         if row.phase is BookPhase.CONTINUOUS:
             _match(book, identifier, order)
             return
         if order.time_in_force is TimeInForce.IOC:
             books.put(Immediate, Immediate.key(book.id, identifier), Immediate())
         if row.phase is BookPhase.BATCH and (order.time_in_force is TimeInForce.IOC or book.is_crossed()):
-            schedule(books, place.time_ms, DueKind.UNCROSS_BOOK, book.id)
+            schedule(books, block.time_ms, DueKind.UNCROSS_BOOK, book.id)
 
 
 def _require_may_sign_for(
-    books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow
+    books: Books, block: BlockContext, operation: EnterTradingOrder, row: BookRow
 ) -> Position | None:
     """Refuse unless the book's venue may enter orders for the account. Return the position that the order draws on."""
     position = Position(operation.account, row.money if operation.side is Side.BUY else row.security, row.venue)
     commitment, is_venue = position.read(books), operation.by == row.venue
     is_authorised = is_venue and has_authorised(books, row.venue, operation.account)
-    if commitment is not None and place.time_ms >= commitment.ends_ms:
+    if commitment is not None and block.time_ms >= commitment.ends_ms:
         commitment = None
-    if is_venue and commitment is not None and place.has(Gate.RESERVATIONS_SERVE_BOOKS):
+    if is_venue and commitment is not None and block.has(Gate.RESERVATIONS_SERVE_BOOKS):
         if commitment.is_capped or (is_authorised and position.available(books, commitment)):
-            place.effort.is_unusual = True
+            block.effort.is_unusual = True
             return position
     if not is_authorised:
         raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
@@ -177,13 +177,13 @@ def _require_may_sign_for(
     return None
 
 
-def _draw_position(books: Books, place: BlockContext, position: Position, needed: int, released: int) -> None:
+def _draw_position(books: Books, block: BlockContext, position: Position, needed: int, released: int) -> None:
     """Free a position's units for an order's reserve. ``released`` come from the venue's order that it replaces."""
     row = position.read(books)
     assert row is not None, "the position was read before"
     row, part = position.draw(books, row, max(0, needed - released))
     position.write(books, replace(row, freed=min(row.freed + part, U64_MAX)))
-    position.give_back(books, place, row, part, ReleaseUnits.code)
+    position.give_back(books, block, row, part, ReleaseUnits.code)
 
 
 def _limit_of(operation: EnterTradingOrder, row: BookRow) -> int:
@@ -201,7 +201,7 @@ def _limit_of(operation: EnterTradingOrder, row: BookRow) -> int:
     return row.highest if operation.side is Side.BUY else row.lowest
 
 
-def _require_sound(books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
+def _require_sound(books: Books, block: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
     require_amount(operation.quantity)
     lot = row.buy_lot if operation.side is Side.BUY and row.buy_lot else row.lot
     if operation.quantity % lot:
@@ -210,7 +210,7 @@ def _require_sound(books: Books, place: BlockContext, operation: EnterTradingOrd
         raise Refused(Reason.BAD_TRADING_ORDER, "fill-or-kill needs continuous trading")
     if operation.expires_ms and operation.time_in_force in _IMMEDIATE:
         raise Refused(Reason.BAD_TRADING_ORDER, "an immediate order has no expiry")
-    if 0 < operation.expires_ms < place.time_ms:
+    if 0 < operation.expires_ms < block.time_ms:
         raise Refused(Reason.WRONG_TIME, "the expiry has passed")
 
 
@@ -223,7 +223,7 @@ def _replace(book: OrderBook, old: Resting, order: TradingOrder) -> TradingOrder
     if (before.book, before.account, before.side) != (order.book, order.account, order.side):
         raise Refused(Reason.BAD_TRADING_ORDER, "a replacement keeps the book, the account and the side")
     _require_unlocked(book, before)
-    if 0 < before.expires_ms < book.place.time_ms:
+    if 0 < before.expires_ms < book.block.time_ms:
         raise Refused(Reason.TRADING_ORDER_ENDED, "expired")
     if order.quantity <= before.filled:
         raise Refused(Reason.BAD_TRADING_ORDER, "the quantity must be above what has filled")
@@ -235,7 +235,7 @@ def _replace(book: OrderBook, old: Resting, order: TradingOrder) -> TradingOrder
 
 def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
     """Match an incoming order in continuous trading."""
-    books, budget, effort, is_cut_short = book.books, book.place.matches, book.place.effort, False
+    books, budget, effort, is_cut_short = book.books, book.block.matches, book.block.effort, False
     rest: TradingOrder | None = order
     for count, resting in enumerate(book.queue(order.side.opposite)):
         price = resting.order.price
@@ -267,7 +267,7 @@ def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
 
 
 def _match_cost(book: OrderBook, *orders: TradingOrder) -> int:
-    books, is_by_asset = book.books, book.place.has(Gate.FLAGS_BY_ASSET)
+    books, is_by_asset = book.books, book.block.has(Gate.FLAGS_BY_ASSET)
     for order in orders:
         flags, reserved = require_account(books, order.account).flags & _ORDERED, book.row.reserve_for(order)[0]
         if flags and (not is_by_asset or is_concerned(books, flags, reserved, order.account)):
@@ -278,7 +278,7 @@ def _match_cost(book: OrderBook, *orders: TradingOrder) -> int:
 def _require_filled(book: OrderBook, identifier: bytes, *, is_cut_short: bool) -> None:
     if is_cut_short:
         raise Refused(Reason.BLOCK_FULL, "matches of this block")
-    finished = finished_order(book.books, book.place.time_ms, identifier)
+    finished = finished_order(book.books, book.block.time_ms, identifier)
     if finished is None:
         raise Refused(Reason.NOT_FILLED)
     if finished.status is not TradingOrderStatus.FILLED:
@@ -299,15 +299,15 @@ class CancelTradingOrderRule:
     def must_sign(self, books: Books, operation: CancelTradingOrder) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CancelTradingOrder, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
-        resting = _require_open(books, place, operation.order)
-        book, order = OrderBook(books, place, resting.order.book), resting.order
+    def execute(self, books: Books, operation: CancelTradingOrder, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
+        resting = _require_open(books, block, operation.order)
+        book, order = OrderBook(books, block, resting.order.book), resting.order
         book.note_flags(order.account, order.side)
-        place.effort.is_unusual |= operation.by not in (order.account, book.row.venue)
+        block.effort.is_unusual |= operation.by not in (order.account, book.row.venue)
         if operation.by != order.account and not is_venue_of(books, book.row, operation.by):
             raise Refused(Reason.NOT_A_PARTICIPANT)
-        if not (book.row.is_halted or (place.has(Gate.DAY_ORDERS_END_WITH_DAY) and current_stop(books))):
+        if not (book.row.is_halted or (block.has(Gate.DAY_ORDERS_END_WITH_DAY) and current_stop(books))):
             require_idle(book)
             _require_unlocked(book, order)
         is_own = operation.by == order.account or order.is_by_venue

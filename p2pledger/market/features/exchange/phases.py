@@ -59,7 +59,7 @@ def change_phase(book: OrderBook, phase: BookPhase, *, holds_auction: bool = Tru
     if phase is BookPhase.DELISTED:
         book.books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, book.id), None)
         book.store(replace(book.row, next_day=0))
-        _wake_at(book, book.place.time_ms + RETRY_MS)
+        _wake_at(book, book.block.time_ms + RETRY_MS)
     _note_close(book)
     has_collected = holds_auction and (row.phase.is_call or row.phase is BookPhase.BATCH)
     begin(book, next_stage(book, ends_call=has_collected and not phase.is_call and phase is not BookPhase.DELISTED))
@@ -70,54 +70,54 @@ def start_timetable(book: OrderBook) -> None:
     if not book.row.timetable:
         _wake_at(book, 0)
         return
-    today = require_calendar(book.books, book.row.calendar).day_of(book.place.time_ms)
+    today = require_calendar(book.books, book.row.calendar).day_of(book.block.time_ms)
     entries = [(day, entry) for day in (today - 1, today) for entry in range(len(book.row.timetable))]
-    _apply(book, *max(each for each in entries if each[0] < today or _time_ms(book, *each) <= book.place.time_ms))
+    _apply(book, *max(each for each in entries if each[0] < today or _time_ms(book, *each) <= book.block.time_ms))
 
 
-def continue_work(books: Books, place: BlockContext, reference: bytes) -> int:
+def continue_work(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: runs the next page of a book's auction, matching or close, which may have begun before rules
     version 6.
     """
     if books.row(BookRow, BookRow.key(reference)) is None:
         return 1
-    _note_missing_close(OrderBook(books, place, reference))
-    return uncross_book(books, place, reference)
+    _note_missing_close(OrderBook(books, block, reference))
+    return uncross_book(books, block, reference)
 
 
-def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int:
+def follow_timetable(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: applies the next entry of a timetable, or deletes a delisted book."""
-    book = OrderBook(books, place, reference)
+    book = OrderBook(books, block, reference)
     _note_missing_close(book)
     _note_close(book)  # The calendar may have changed.
     row = book.row
     if row.phase not in _TRADING_PHASES and work_of(book) is not None:
-        if place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        if block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
             require_asset(books, row.security)  # A closed register postpones this task with the work.
-        _wake_at(book, place.time_ms + RETRY_MS)
+        _wake_at(book, block.time_ms + RETRY_MS)
     elif row.phase is BookPhase.DELISTED and not row.next_day:  # Its last order has ended, perhaps after an outage.
-        book.store(replace(row, next_day=(place.time_ms + DELISTED_MS) // DAY_MS))
-        _wake_at(book, place.time_ms + DELISTED_MS)
+        book.store(replace(row, next_day=(block.time_ms + DELISTED_MS) // DAY_MS))
+        _wake_at(book, block.time_ms + DELISTED_MS)
     elif row.phase is BookPhase.DELISTED:
         books.put(BookRow, BookRow.key(reference), None)
-        request_indexing(books, place, BookRow.table)
+        request_indexing(books, block, BookRow.table)
         books.put(Ticker, Ticker.key(reference), None)
         books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), reference), None)
         books.put(BookOfVenue, BookOfVenue.key(row.venue, reference), None)
-    elif (time_ms := _time_ms(book, row.next_day, row.next_entry)) > place.time_ms:
+    elif (time_ms := _time_ms(book, row.next_day, row.next_entry)) > block.time_ms:
         _wake_at(book, time_ms)
     else:
-        _apply(book, row.next_day, row.next_entry, is_missed=0 < _next_close_ms(book) <= place.time_ms)
+        _apply(book, row.next_day, row.next_entry, is_missed=0 < _next_close_ms(book) <= block.time_ms)
     return 1
 
 
-def delist_books(books: Books, place: BlockContext, reference: bytes) -> int:
+def delist_books(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: delists the books of a matured security, so that reserved units are redeemed."""
     keys = [key for key, _ in islice(books.rows(BookOfSecurity, BookOfSecurity.prefix(reference[:16])), _PAGE)]
     for key in keys:
-        change_phase(OrderBook(books, place, key[49:]), BookPhase.DELISTED)
+        change_phase(OrderBook(books, block, key[49:]), BookPhase.DELISTED)
     if len(keys) == _PAGE:
-        schedule(books, place.time_ms, DueKind.DELIST_BOOKS, reference)
+        schedule(books, block.time_ms, DueKind.DELIST_BOOKS, reference)
     return max(1, len(keys))
 
 
@@ -144,7 +144,7 @@ def _next_close_ms(book: OrderBook, *, from_last: bool = False) -> int:
     With ``from_last``, the search also includes the timetable entry that ran last.
     """
     row = book.row
-    if row.timetable and book.place.has(Gate.DAY_ORDERS_END_WITH_DAY):
+    if row.timetable and book.block.has(Gate.DAY_ORDERS_END_WITH_DAY):
         calendar = require_calendar(book.books, row.calendar)
         days, first_entry = divmod(row.next_entry - from_last, len(row.timetable))
         first_day = row.next_day + days
@@ -157,8 +157,8 @@ def _next_close_ms(book: OrderBook, *, from_last: bool = False) -> int:
 
 
 def _note_close(book: OrderBook) -> None:
-    row, now_ms = book.row, book.place.time_ms
-    if book.place.has(Gate.DAY_ORDERS_END_WITH_DAY):
+    row, now_ms = book.row, book.block.time_ms
+    if book.block.has(Gate.DAY_ORDERS_END_WITH_DAY):
         closes_ms = min(row.closes_ms or now_ms, now_ms) if row.phase in _CLOSED_PHASES else _next_close_ms(book)
         book.store(replace(row, closes_ms=closes_ms))
 
@@ -168,13 +168,13 @@ def _note_missing_close(book: OrderBook) -> None:
 
     The core leaves such rows to Python.
     """
-    row, place = book.row, book.place
-    if row.closes_ms or not place.has(Gate.DAY_ORDERS_END_WITH_DAY):
+    row, block = book.row, book.block
+    if row.closes_ms or not block.has(Gate.DAY_ORDERS_END_WITH_DAY):
         return
     if row.phase is BookPhase.CLOSED:  # Version 5 closes no book during a stop.
-        latest_ms = place.time_ms - stopped_ms(book.books, place, place.time_ms)
+        latest_ms = block.time_ms - stopped_ms(book.books, block, block.time_ms)
         book.store(replace(row, closes_ms=min(_next_close_ms(book, from_last=True) or latest_ms, latest_ms)))
-    elif 0 < row.next_ms <= place.time_ms:
+    elif 0 < row.next_ms <= block.time_ms:
         _note_close(book)
 
 

@@ -23,20 +23,20 @@ from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.reasons import Reason
 
 
-def _cancel_orders(books: Books, place: BlockContext, change: Change, key: bytes, row: BookRow) -> bool:
+def _cancel_orders(books: Books, block: BlockContext, change: Change, key: bytes, row: BookRow) -> bool:
     if row.security != change.asset:
         return False
-    book = OrderBook(books, place, key[1:33])
+    book = OrderBook(books, block, key[1:33])
     if (work := work_of(book)) is not None and work.stage < rows.Stage.CLEARING:
         books.put(Uncrossing, Uncrossing.key(book.id), Uncrossing(rows.Stage.CLEARING))
-    limit = min(PAGE_STEPS, place.spec.parameters.due_per_block)
+    limit = min(PAGE_STEPS, block.spec.parameters.due_per_block)
     page = list(islice(chain(book.queue(Side.BUY), book.queue(Side.SELL)), limit))
     for resting in page:
         book.cancel(resting, Refused(Reason.REGISTER_CLOSED, change.title))
     return len(page) == limit
 
 
-def _scale_prices(books: Books, place: BlockContext, change: Change, key: bytes, row: BookRow) -> None:
+def _scale_prices(books: Books, block: BlockContext, change: Change, key: bytes, row: BookRow) -> None:
     """Scale a book's prices after a split, rounded half up to a tick and never to zero. The tick and the lot stay.
 
     From the ex-date of a bonus issue on, the book's prices are those of new units already.
@@ -48,20 +48,20 @@ def _scale_prices(books: Books, place: BlockContext, change: Change, key: bytes,
         ticks = int(price / change.kept / row.tick + Fraction(1, 2))
         return price and min(max(1, ticks), U64_MAX // row.tick) * row.tick
 
-    book = OrderBook(books, place, key[1:33])
+    book = OrderBook(books, block, key[1:33])
     book.store(with_reference_price(row, scaled(row.reference_price)))
     if (ticker := book.ticker).last_price:
         prices = {name: scaled(getattr(ticker, name)) for name in _TICKER_PRICES}
         book.store_ticker(replace(ticker, volume=min(int(ticker.volume * change.kept), U64_MAX), **prices))
 
 
-def _void_draft(books: Books, place: BlockContext, change: Change, key: bytes, row: DraftRow) -> None:
+def _void_draft(books: Books, block: BlockContext, change: Change, key: bytes, row: DraftRow) -> None:
     """Void a draft that enters an order in the reorganised security. The order names only its book, not the asset."""
     for data, code in zip(row.operations, row.codes, strict=False):
         if code == EnterTradingOrder.code and isinstance(order := decode_operation(data), EnterTradingOrder):
             book = books.row(BookRow, BookRow.key(order.book))
             if book is not None and book.security == change.asset:
-                void_draft(books, place, key[1:33], row, change.title)
+                void_draft(books, block, key[1:33], row, change.title)
                 return
 
 

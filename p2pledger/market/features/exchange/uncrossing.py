@@ -70,7 +70,7 @@ def require_idle(book: OrderBook) -> None:
     if work_of(book) is None:
         return
     begun = {key for table, key in book.books.written_keys() if table is Uncrossing.table and key[0] == Uncrossing.kind}
-    book.place.effort.is_unusual |= bool(begun)
+    book.block.effort.is_unusual |= bool(begun)
     if Uncrossing.key(book.id) in begun:
         raise Refused(Reason.BOOK_CLOSED, "the book is uncrossing: needs a separate transaction")
     raise Refused(Reason.BLOCK_FULL, "the book is uncrossing")
@@ -80,7 +80,7 @@ def begin(book: OrderBook, stage: Stage | None) -> None:
     """Schedule a stage for the next block. If work is under way, do nothing: it picks its next stage when it ends."""
     if stage is not None and work_of(book) is None:
         book.books.put(Uncrossing, Uncrossing.key(book.id), Uncrossing(stage))
-        schedule(book.books, book.place.time_ms, DueKind.UNCROSS_BOOK, book.id)
+        schedule(book.books, book.block.time_ms, DueKind.UNCROSS_BOOK, book.id)
 
 
 def next_stage(book: OrderBook, *, ends_call: bool = False) -> Stage | None:
@@ -93,18 +93,18 @@ def next_stage(book: OrderBook, *, ends_call: bool = False) -> Stage | None:
     return Stage.CLOSING if row.must_close else None
 
 
-def uncross_book(books: Books, place: BlockContext, reference: bytes) -> int:
+def uncross_book(books: Books, block: BlockContext, reference: bytes) -> int:
     """Run the next page of a book's auction, matching or close, and return its cost."""
-    book, steps = OrderBook(books, place, reference), 0
+    book, steps = OrderBook(books, block, reference), 0
     if asset_being_counted(books, book.row):
-        schedule(books, place.time_ms + RETRY_MS, DueKind.UNCROSS_BOOK, reference)
+        schedule(books, block.time_ms + RETRY_MS, DueKind.UNCROSS_BOOK, reference)
         return 1
     work = work_of(book) or _work_for(next_stage(book))
     while work is not None and steps < PAGE_STEPS:
         work, steps = step(book, work), steps + 1
     books.put(Uncrossing, Uncrossing.key(reference), work)
     if work is not None:
-        schedule(books, place.time_ms, DueKind.UNCROSS_BOOK, reference)
+        schedule(books, block.time_ms, DueKind.UNCROSS_BOOK, reference)
     return max(1, steps)
 
 
@@ -126,7 +126,7 @@ def _work_for(stage: Stage | None) -> Uncrossing | None:
 def _keeps_trading(book: OrderBook) -> bool:
     if book.row.is_halted or book.row.phase is BookPhase.DELISTED:
         return False
-    if book.row.is_past_close(book.place.time_ms - AUCTION_GRACE_MS):
+    if book.row.is_past_close(book.block.time_ms - AUCTION_GRACE_MS):
         book.store(replace(book.row, phase=BookPhase.CLOSED, must_close=True))
         return False
     try:
@@ -171,7 +171,7 @@ def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing |
         if 0 < interest.ask_price <= order.price if is_bid else interest.bid_price >= order.price:
             raise Refused(Reason.SELF_TRADE)
         bought = _read_interest(book, work, party).bid_quantity if is_bid else 0
-        require_may_fill(books, book.place, book.row, *resting, order.remaining, order.price, bought_before=bought)
+        require_may_fill(books, book.block, book.row, *resting, order.remaining, order.price, bought_before=bought)
         if is_bid and not bought:
             newcomers += holders.is_newcomer(books, book.row.security, party, newcomers)
     except Refused as refusal:

@@ -46,9 +46,9 @@ def _require_main_account(books: Books, venue: bytes) -> None:
         raise Refused(Reason.NOT_PERMITTED, "a venue runs its books from its main account")
 
 
-def _own_book(books: Books, place: BlockContext, operation: SetBookPhase | HaltBook) -> OrderBook:
-    book = OrderBook(books, place, operation.book)
-    permissions.require(books, place, operation.by, operation.code, asset=book.row.security)
+def _own_book(books: Books, block: BlockContext, operation: SetBookPhase | HaltBook) -> OrderBook:
+    book = OrderBook(books, block, operation.book)
+    permissions.require(books, block, operation.by, operation.code, asset=book.row.security)
     if not is_venue_of(books, book.row, operation.by):
         raise Refused(Reason.NOT_PERMITTED, f"book {book.row.symbol} is another venue's")
     if book.row.phase is BookPhase.DELISTED:
@@ -71,26 +71,26 @@ class SetBookRule:
     def must_sign(self, books: Books, operation: SetBook) -> Iterator[bytes]:
         yield operation.venue
 
-    def execute(self, books: Books, operation: SetBook, place: BlockContext) -> None:
-        permissions.require(books, place, operation.venue, operation.code, asset=operation.security)
+    def execute(self, books: Books, operation: SetBook, block: BlockContext) -> None:
+        permissions.require(books, block, operation.venue, operation.code, asset=operation.security)
         _require_main_account(books, operation.venue)
         identifier = operation.id
         present, ticker = books.row(BookRow, BookRow.key(identifier)), ticker_of(books, identifier)
         if present is not None:
-            require_idle(OrderBook(books, place, identifier))
+            require_idle(OrderBook(books, block, identifier))
         row = book_of_terms(books, operation, present, has_orders=bool(ticker.bid_lots or ticker.ask_lots))
         require_tradable(books, row)
         books.put(BookRow, BookRow.key(identifier), row)
-        book, is_new = OrderBook(books, place, identifier), present is None or present.phase is BookPhase.DELISTED
+        book, is_new = OrderBook(books, block, identifier), present is None or present.phase is BookPhase.DELISTED
         if is_new:
             listed = books.rows(BookOfSecurity, BookOfSecurity.prefix(row.security, row.venue))
             if len(list(islice(listed, MAX_BOOKS_OF_A_SECURITY))) == MAX_BOOKS_OF_A_SECURITY:
                 raise Refused(Reason.BAD_BOOK, f"a venue has at most {MAX_BOOKS_OF_A_SECURITY} books of one security")
-            request_indexing(books, place, BookRow.table)
+            request_indexing(books, block, BookRow.table)
             books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, identifier), BookOfSecurity())
             books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), identifier), BookOfSymbol())
             books.put(BookOfVenue, BookOfVenue.key(row.venue, identifier), BookOfVenue())
-            watch_ex_dates(books, place, row.security)
+            watch_ex_dates(books, block, row.security)
             book.store(replace(row, phase=BookPhase.CLOSED, is_halted=False, halt_reason=""))
             change_phase(book, BookPhase.CLOSED if row.timetable else BookPhase.CONTINUOUS)
         if is_new or present is None or (present.calendar, present.timetable) != (row.calendar, row.timetable):
@@ -110,8 +110,8 @@ class SetBookPhaseRule:
     def must_sign(self, books: Books, operation: SetBookPhase) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetBookPhase, place: BlockContext) -> None:
-        book = _own_book(books, place, operation)
+    def execute(self, books: Books, operation: SetBookPhase, block: BlockContext) -> None:
+        book = _own_book(books, block, operation)
         if operation.phase is not BookPhase.DELISTED and not current_stop(books):  # A stop holds up the book's work.
             require_idle(book)
         change_phase(book, operation.phase)
@@ -131,8 +131,8 @@ class HaltBookRule:
     def must_sign(self, books: Books, operation: HaltBook) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: HaltBook, place: BlockContext) -> None:
-        book = _own_book(books, place, operation)
+    def execute(self, books: Books, operation: HaltBook, block: BlockContext) -> None:
+        book = _own_book(books, block, operation)
         if not operation.on:
             if operation.reason:
                 raise Refused(Reason.BAD_BOOK, "only a halt has a reason")
@@ -155,8 +155,8 @@ class AdmitTraderRule:
     def must_sign(self, books: Books, operation: AdmitTrader) -> Iterator[bytes]:
         yield operation.venue
 
-    def execute(self, books: Books, operation: AdmitTrader, place: BlockContext) -> None:
-        permissions.require(books, place, operation.venue, operation.code)
+    def execute(self, books: Books, operation: AdmitTrader, block: BlockContext) -> None:
+        permissions.require(books, block, operation.venue, operation.code)
         _require_main_account(books, operation.venue)
         if party_named(books, operation.party) is None:
             raise Refused(Reason.UNKNOWN_PARTY)

@@ -88,7 +88,7 @@ def book_list(read: Reading, fields: Fields) -> BookList:
         kind, prefix, end = BookOfVenue, BookOfVenue.prefix(venue), 65
     rows = read.books.rows(kind, prefix, kind.key(after[:80]) if after else None)
     keys = [key for key, _ in islice(rows, BOOKS_PAGE + 1)]
-    found = (OrderBook(read.books, read.place, key[end - 32 : end]) for key in keys[:BOOKS_PAGE])
+    found = (OrderBook(read.books, read.block, key[end - 32 : end]) for key in keys[:BOOKS_PAGE])
     wanted = (each for each in found if venue in (b"", each.row.venue) and security in (b"", each.row.security))
     lines = tuple(book_line(read, each) for each in wanted)
     return BookList(lines, keys[BOOKS_PAGE - 1][1:end] if len(keys) > BOOKS_PAGE else b"")
@@ -105,7 +105,7 @@ def book_status(read: Reading, fields: Fields) -> BookDepth:
     row, reason = require_book(books, found.line.book), "market-wide stop" * (current_stop(books) is not None)
     for asset in row.security, row.money:
         orders = (books.row(OrderRow, key[48:]) for key, _ in books.rows(OrderOver, NOBODY + asset))
-        if any(order is not None and order.stands_at(read.place.time_ms) for order in orders):
+        if any(order is not None and order.stands_at(read.block.time_ms) for order in orders):
             reason = reason or f"{asset_text(asset)} is frozen"
     try:
         require_tradable(books, row)
@@ -124,7 +124,7 @@ def book_depth(read: Reading, fields: Fields) -> BookDepth:
 def trading_order(read: Reading, fields: Fields) -> TradingOrderLine:
     """One trading order: open, or ended today or yesterday (UTC)."""
     identifier = fields.binary("order", 32)
-    finished = finished_order(read.books, read.place.time_ms, identifier)
+    finished = finished_order(read.books, read.block.time_ms, identifier)
     order = open_order(read.books, identifier) if finished is None else finished.order
     if order is None:
         raise NoView("unknown_trading_order", "there is no such trading order, or it ended before yesterday (UTC)")
@@ -216,7 +216,7 @@ def _may_read_book(read: Reading, row: BookRow) -> bool:
 
 def _named_book(read: Reading, identifier: bytes) -> OrderBook:
     try:
-        return OrderBook(read.books, read.place, identifier)
+        return OrderBook(read.books, read.block, identifier)
     except Refused:
         raise NoView("unknown_book", f"there is no book {identifier.hex()[:16]}") from None
 
@@ -304,7 +304,7 @@ def indicative_of(read: Reading, book: OrderBook) -> IndicativeLine | None:
 def _screened(read: Reading, identifier: bytes) -> auction_price.Indicative | None:
     """Run the auction's pricing steps on a scratch copy of the state. Return None if they reach no price."""
     state = Budgeted(read.version, "book", MAX_ROWS)
-    book = OrderBook(Books(state), read.place, identifier)
+    book = OrderBook(Books(state), read.block, identifier)
     book.store(replace(book.row, is_halted=False))
     work: Uncrossing | None = Uncrossing(Stage.PRICING)
     try:

@@ -24,8 +24,8 @@ def _require_parked(books: Books, task: bytes) -> Parked:
     return row
 
 
-def _require_concerned(books: Books, place: BlockContext, operation: RetryTask | CancelTask) -> None:
-    permissions.require(books, place, operation.by, operation.code)
+def _require_concerned(books: Books, block: BlockContext, operation: RetryTask | CancelTask) -> None:
+    permissions.require(books, block, operation.by, operation.code)
     parties = _require_parked(books, operation.task).parties
     is_party = any(operation.by in (party, holder_of(books, party)) for party in parties)
     if not is_party and not has_role(books, operation.by, Role.OPERATOR):
@@ -45,11 +45,11 @@ class RetryTaskRule:
     def must_sign(self, books: Books, operation: RetryTask) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: RetryTask, place: BlockContext) -> None:
-        _require_concerned(books, place, operation)
+    def execute(self, books: Books, operation: RetryTask, block: BlockContext) -> None:
+        _require_concerned(books, block, operation)
         item = DueItem.of(operation.task)
         schedule(books, item.time_ms, item.kind, item.reference)
-        start_backlog(books, place)  # The time that it was parked is no outage.
+        start_backlog(books, block)  # The time that it was parked is no outage.
 
 
 class CancelTaskRule:
@@ -72,8 +72,8 @@ class CancelTaskRule:
         _require_parked(books, operation.task)
         yield from consenting_parties(self._catalogue, books, DueItem.of(operation.task))
 
-    def execute(self, books: Books, operation: CancelTask, place: BlockContext) -> None:
-        _require_concerned(books, place, operation)
+    def execute(self, books: Books, operation: CancelTask, block: BlockContext) -> None:
+        _require_concerned(books, block, operation)
         item = DueItem.of(operation.task)
         if not consenting_parties(self._catalogue, books, item):
             raise Refused(Reason.NOT_PERMITTED, "others may depend on the task: retry it, or end its object")

@@ -65,14 +65,14 @@ def decoded(changes: Sequence[bytes], rules_version: int = NEWEST_RULES) -> list
     raise Refused(Reason.BAD_PROPOSAL, "a change is malformed")
 
 
-def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -> set[Question]:
+def questions_of(books: Books, block: BlockContext, changes: Sequence[Change]) -> set[Question]:
     """Return the questions, or subjects of voting rules, that these changes touch.
 
     Granting an office also counts as a question of governance, and granting a seat's vote as one of validators, so that
     no lenient rule for members allows either.
     """
     asked = {question for change in changes for question in change.asks}
-    epoch = place.spec.epoch_of(place.height)
+    epoch = block.spec.epoch_of(block.height)
     seated = {
         seat.name for ahead in range(EPOCHS_AHEAD + 1) for seat in books.validators_in_force(epoch + ahead).members
     }
@@ -85,24 +85,24 @@ def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -
         elif isinstance(change, to.SetRoles):
             party = party_named(books, change.member)
             roles = set(members.role_names(change.roles)) ^ set(() if party is None else party.roles)
-            if party is not None and party.sponsor != NOBODY and place.has(Gate.VOTED_POWERS):
+            if party is not None and party.sponsor != NOBODY and block.has(Gate.VOTED_POWERS):
                 roles.update(party.roles)  # It confirms the offices that a sponsor gave.
-        elif isinstance(change, to.IssueNativeMoney) and place.spec.engine in STAKED_ENGINES:
+        elif isinstance(change, to.IssueNativeMoney) and block.spec.engine in STAKED_ENGINES:
             asked.add(Question.VALIDATORS)
         # An article can hand an office's operations to any role.
         opens_offices = isinstance(change, to.SetArticle) and powers_need_votes(books)
-        is_switch = _sets_voted_powers(change) and place.has(Gate.VOTED_POWERS)
+        is_switch = _sets_voted_powers(change) and block.has(Gate.VOTED_POWERS)
         if opens_offices or is_switch or not roles <= GRANTED_BY_DEPOSITORIES:
             asked.add(Question.GOVERNANCE)
     return asked
 
 
-def rules_for(books: Books, place: BlockContext, changes: Sequence[Change]) -> tuple[to.SetVotingRule, ...]:
+def rules_for(books: Books, block: BlockContext, changes: Sequence[Change]) -> tuple[to.SetVotingRule, ...]:
     """Return the voting rules that apply to these changes.
 
     Under ``voted_powers``, a change that could remove a time lock must itself wait for that time lock.
     """
-    rules = [voting_rule(books, question) for question in sorted(questions_of(books, place, changes))]
+    rules = [voting_rule(books, question) for question in sorted(questions_of(books, block, changes))]
     if not powers_need_votes(books):
         return tuple(rules)
     loosened = {change.question for change in changes if isinstance(change, to.SetVotingRule)}
@@ -116,27 +116,27 @@ def _sets_voted_powers(change: Change) -> bool:
     return isinstance(change, to.SetParameter) and change.name == "voted_powers"
 
 
-def try_changes(books: Books, place: BlockContext, changes: Sequence[Change]) -> None:
+def try_changes(books: Books, block: BlockContext, changes: Sequence[Change]) -> None:
     """Dry-run ``make_changes``: raise its refusal, if any, and write nothing."""
     mark = books.savepoint()
     try:
         with suppress(members.SearchUnfinished):  # Enactment will finish the search.
-            make_changes(books, place, changes, is_trial=True)
+            make_changes(books, block, changes, is_trial=True)
     finally:
         books.roll_back_to(mark)
 
 
 def make_changes(
-    books: Books, place: BlockContext, changes: Sequence[Change], *, is_trial: bool = False, searched_to: bytes = b""
+    books: Books, block: BlockContext, changes: Sequence[Change], *, is_trial: bool = False, searched_to: bytes = b""
 ) -> int:
     """Apply the changes, and return the height from which all are in force.
 
     On ``Refused`` or ``SearchUnfinished`` the caller rolls back.
     """
-    if place.has(Gate.PAGED_ENACTMENT):
+    if block.has(Gate.PAGED_ENACTMENT):
         flagged = [change.member for change in changes if isinstance(change, to.ExpelMember | to.ReinstateMember)]
         members.require_few_accounts(books, flagged)
-    seats, effective = Seats(books, place), place.height
+    seats, effective = Seats(books, block), block.height
     parameters: dict[str, int] = {}
     touched = [change.member for change in changes if isinstance(change, to.SetRoles | to.ExpelMember)]
     regulators = [member for member in touched if has_role(books, member, Role.REGULATOR)]
@@ -153,58 +153,58 @@ def make_changes(
                 members.set_expelled(books, member, on=True, is_trial=is_trial)
                 seats.vacate()
             case to.ActivateRules():
-                effective = max(effective, _activate_rules(books, place, change))
+                effective = max(effective, _activate_rules(books, block, change))
             case to.UpgradeApplication():
-                schedule_upgrade(books, place, change)
-                effective = max(effective, place.height + 1)
+                schedule_upgrade(books, block, change)
+                effective = max(effective, block.height + 1)
             case _:
-                _make(books, place, change, is_trial)
+                _make(books, block, change, is_trial)
     effective = max(effective, seats.finish())
     needs_regulator = bool(regulators) and not any(has_role(books, member, Role.REGULATOR) for member in regulators)
-    if needs_regulator and not place.has(Gate.PAGED_ENACTMENT):
+    if needs_regulator and not block.has(Gate.PAGED_ENACTMENT):
         members.require_regulator(books)
     if parameters:  # Limits depend on each other, so they are validated together.
-        change_parameters(books, place, parameters)
-        effective = max(effective, place.height + 1)
-    if needs_regulator and place.has(Gate.PAGED_ENACTMENT):  # Last, so that a trial has checked all else.
+        change_parameters(books, block, parameters)
+        effective = max(effective, block.height + 1)
+    if needs_regulator and block.has(Gate.PAGED_ENACTMENT):  # Last, so that a trial has checked all else.
         members.find_regulator(books, searched_to)
     return min(effective, U64_MAX)
 
 
-def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> None:
+def _make(books: Books, block: BlockContext, change: Change, is_trial: bool) -> None:
     """Apply one change of a kind that takes effect at once, independently of the others."""
     match change:
         case to.AdmitMember():
-            require_unlike_founders(books, place, change.name, genesis_account_id(change.name))
-            members.admit_member(books, change, place.height, place.rules_version)
+            require_unlike_founders(books, block, change.name, genesis_account_id(change.name))
+            members.admit_member(books, change, block.height, block.rules_version)
         case to.SetRoles():
-            members.set_roles(books, change, ends_sponsorship=place.has(Gate.VOTED_POWERS))
+            members.set_roles(books, change, ends_sponsorship=block.has(Gate.VOTED_POWERS))
         case to.ReinstateMember(member):
             members.set_expelled(books, member, on=False, is_trial=is_trial)
         case to.OpenRegister():
-            keepers.open_register(books, place, change)
+            keepers.open_register(books, block, change)
         case to.NameSuccessor():
-            keepers.name_successor(books, place, change)
+            keepers.name_successor(books, block, change)
         case to.IssueNativeMoney(account, amount):
-            _require(place.spec.profile != "public", "in a public network only blocks create native money")
+            _require(block.spec.profile != "public", "in a public network only blocks create native money")
             require_unexpelled(books, [account])
             issue_native(books, account, amount)
         case to.LinkLedger():
-            ledger_links.link_ledger(books, place, change)
+            ledger_links.link_ledger(books, block, change)
         case to.UnlinkLedger():
             ledger_links.unlink_ledger(books, change)
         case to.ForceVotes():
-            ledger_links.force_votes(books, place, change)
+            ledger_links.force_votes(books, block, change)
         case to.AdmitReader():
             members.admit_reader(books, change)
         case to.DropReader(name):
             members.drop_reader(books, name)
         case to.SetPermission():
-            _set_permission(books, place, change, is_trial)
+            _set_permission(books, block, change, is_trial)
         case to.DropPermission(name):
-            permissions.drop_permission(books, name, is_trial=is_trial, place=place)
+            permissions.drop_permission(books, name, is_trial=is_trial, block=block)
         case to.SetArticle():
-            _set_article(books, place, change)
+            _set_article(books, block, change)
         case to.SetBylaw(name, text):
             _require(is_valid_name(name), "name (printable characters)")
             books.put(BylawRow, BylawRow.key(name.encode()), BylawRow(name, text) if text else None)
@@ -212,12 +212,12 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
         case to.SetVotingRule():
             _set_voting_rule(books, change)
         case to.DesignateOperator():
-            _designate(books, place, change)
+            _designate(books, block, change)
         case to.RemoveOperator():
             _require(books.row(OperatorRow, OperatorRow.key()) is not None, "no operator is designated")
             books.put(OperatorRow, OperatorRow.key(), None)
         case to.CancelProposal(number):
-            _cancel(books, place, number)
+            _cancel(books, block, number)
         case _:
             raise AssertionError(f"nothing makes {change}")
 
@@ -227,36 +227,36 @@ def _require(holds: bool, otherwise: str) -> None:
         raise Refused(Reason.BAD_PROPOSAL, otherwise)
 
 
-def _activate_rules(books: Books, place: BlockContext, change: to.ActivateRules) -> int:
+def _activate_rules(books: Books, block: BlockContext, change: to.ActivateRules) -> int:
     key = change.version.to_bytes(4, "big")
     planned = books.row(RulesRow, key)
-    if planned is not None and planned.epoch >= place.spec.epoch_of(place.height) + EPOCHS_AHEAD:
+    if planned is not None and planned.epoch >= block.spec.epoch_of(block.height) + EPOCHS_AHEAD:
         books.put(RulesRow, key, None)  # It can still be moved. Otherwise a mistyped epoch would bar every upgrade.
-    newest, earliest = activation_bounds(books, place)
+    newest, earliest = activation_bounds(books, block)
     if change.version != newest + 1:
         raise Refused(Reason.BAD_ACTIVATION, f"the next rules version is {newest + 1}")
     epoch = max(earliest, change.epoch)
     if epoch > U64_MAX:
         raise Refused(Reason.BAD_ACTIVATION, "no epoch is left")
     books.put(RulesRow, key, RulesRow(epoch))
-    return epoch * place.spec.parameters.epoch_blocks + 1
+    return epoch * block.spec.parameters.epoch_blocks + 1
 
 
-def _set_permission(books: Books, place: BlockContext, change: to.SetPermission, is_trial: bool) -> None:
+def _set_permission(books: Books, block: BlockContext, change: to.SetPermission, is_trial: bool) -> None:
     if not change.instrument_class and not change.register:
         is_limited = change.role or change.party or change.most_amount or change.until_ms
         if change.effect is Effect.DENY and not is_limited:
             raise Refused(Reason.LOCKS_OUT, "denied to everybody, everywhere and for ever")
-        if change.effect is Effect.ALLOW and 0 < change.until_ms < place.time_ms:
+        if change.effect is Effect.ALLOW and 0 < change.until_ms < block.time_ms:
             raise Refused(Reason.LOCKS_OUT, "it has run out, and would allow nobody")
     if change.register and books.register(change.register) is None:
         raise Refused(Reason.UNKNOWN_REGISTER)
-    permissions.put_permission(books, place, SetPermission(NOBODY, *astuple(change)), is_trial=is_trial)
+    permissions.put_permission(books, block, SetPermission(NOBODY, *astuple(change)), is_trial=is_trial)
 
 
-def _set_article(books: Books, place: BlockContext, change: to.SetArticle) -> None:
+def _set_article(books: Books, block: BlockContext, change: to.SetArticle) -> None:
     article = next((article for article in ARTICLES if article.name == change.name), None)
-    if article is None or not article.exists_in(place.rules_version):
+    if article is None or not article.exists_in(block.rules_version):
         raise Refused(Reason.UNKNOWN_RECORD, "no article has this name")
     _require(not article.fixed, "this article is fixed")
     _require(bool(article.roles), "this article names no roles; narrow it by a permission")
@@ -272,19 +272,19 @@ def _set_voting_rule(books: Books, rule: to.SetVotingRule) -> None:
     books.put(VotingRuleRow, VotingRuleRow.key(bytes((rule.question,))), VotingRuleRow(rule))
 
 
-def _designate(books: Books, place: BlockContext, change: to.DesignateOperator) -> None:
+def _designate(books: Books, block: BlockContext, change: to.DesignateOperator) -> None:
     members.require_member(books, change.member)
     require_unexpelled(books, [change.member])
     _require(CONSTITUTIONAL_CATEGORIES.isdisjoint(change.powers), "powers are members, parameters and permissions")
-    _require(0 < change.until_ms - place.time_ms <= _LONGEST_TERM_MS, "the term must end within the coming year")
+    _require(0 < change.until_ms - block.time_ms <= _LONGEST_TERM_MS, "the term must end within the coming year")
     books.put(OperatorRow, OperatorRow.key(), OperatorRow(change))
 
 
-def _cancel(books: Books, place: BlockContext, number: int) -> None:
+def _cancel(books: Books, block: BlockContext, number: int) -> None:
     row = proposal_numbered(books, number)
     if row is None:
         raise Refused(Reason.UNKNOWN_PROPOSAL)
     if not row.line.status.is_pending:
         raise Refused(Reason.PROPOSAL_CLOSED, f"proposal {number} is {row.line.status}")
-    line = replace(row.line, status=ProposalStatus.WITHDRAWN, why="cancelled by a vote", decided_height=place.height)
+    line = replace(row.line, status=ProposalStatus.WITHDRAWN, why="cancelled by a vote", decided_height=block.height)
     put_proposal(books, replace(row, line=line))

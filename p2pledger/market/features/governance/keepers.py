@@ -31,7 +31,7 @@ MAX_REGISTERS: Final = 1_024
 MAX_SUCCESSIONS: Final = 1_024
 
 
-def open_register(books: Books, place: BlockContext, change: OpenRegister) -> None:
+def open_register(books: Books, block: BlockContext, change: OpenRegister) -> None:
     code = _code_text(change.register)
     require_member(books, change.keeper)
     require_unexpelled(books, [change.keeper])
@@ -44,10 +44,10 @@ def open_register(books: Books, place: BlockContext, change: OpenRegister) -> No
     was_closed = is_closed(books)
     books.put(Register, change.register, Register(change.keeper, change.title or f"Register {code}"))
     if was_closed:
-        _keep_closed(books, place, change.keeper)
+        _keep_closed(books, block, change.keeper)
 
 
-def name_successor(books: Books, place: BlockContext, change: NameSuccessor) -> None:
+def name_successor(books: Books, block: BlockContext, change: NameSuccessor) -> None:
     member, successor = change.member, change.successor
     former, heir = require_member(books, member), require_member(books, successor)
     if not is_expelled(books, member):
@@ -73,11 +73,11 @@ def name_successor(books: Books, place: BlockContext, change: NameSuccessor) -> 
         books.put(Register, code, replace(register, depository=successor))
     books.put(SuccessorRow, SuccessorRow.key(member), SuccessorRow(successor, tuple(sorted(kept.keys() - inherited))))
     if kept and was_closed:
-        _keep_closed(books, place, successor)
+        _keep_closed(books, block, successor)
 
 
-def _keep_closed(books: Books, place: BlockContext, keeper: bytes) -> None:
-    books.put(Claim, keeper + topic_key(READERS) + keeper, Claim(ENTITLED, place.time_ms, 0))
+def _keep_closed(books: Books, block: BlockContext, keeper: bytes) -> None:
+    books.put(Claim, keeper + topic_key(READERS) + keeper, Claim(ENTITLED, block.time_ms, 0))
     if not is_closed(books):
         raise Refused(Reason.BAD_PROPOSAL, "it would open the network; more keepers must close it first")
 

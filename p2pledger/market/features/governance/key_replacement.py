@@ -44,24 +44,24 @@ class ReplaceNodeKeyRule:
     def must_sign(self, books: Books, operation: ReplaceNodeKey) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ReplaceNodeKey, place: BlockContext) -> None:
-        if place.spec.engine != "simplex":
+    def execute(self, books: Books, operation: ReplaceNodeKey, block: BlockContext) -> None:
+        if block.spec.engine != "simplex":
             raise Refused(Reason.WRONG_ENGINE, "only simplex replaces node keys")
         require_member(books, operation.by)
-        require_interval(books.row(LastReplacementRow, LastReplacementRow.key(operation.by)), place.time_ms)
+        require_interval(books.row(LastReplacementRow, LastReplacementRow.key(operation.by)), block.time_ms)
 
-        present = books.validators_in_force(place.spec.epoch_of(place.height))
+        present = books.validators_in_force(block.spec.epoch_of(block.height))
         planned = books.validators_in_force(present.epoch + EPOCHS_AHEAD)
         has_evidence = books.has_evidence_against(operation.old_key)
         old = require_lasting_seat(present, planned, operation.by, operation.old_key, has_evidence=has_evidence)
-        _require_new_key(books, operation, place)
+        _require_new_key(books, operation, block)
         require_serving_quorum(present, planned, old)
 
         others = [seat for seat in planned.members if seat != old]
         new = Validator(operation.new_key, old.weight, old.name)
         write_seats(books, planned.epoch, tuple(sorted([*others, new])))
         books.put(ReplacedKeyRow, ReplacedKeyRow.key(old.key), ReplacedKeyRow(new.key, planned.epoch))
-        books.put(LastReplacementRow, LastReplacementRow.key(operation.by), LastReplacementRow(place.time_ms))
+        books.put(LastReplacementRow, LastReplacementRow.key(operation.by), LastReplacementRow(block.time_ms))
 
 
 def require_interval(last: LastReplacementRow | None, time_ms: int) -> None:
@@ -93,12 +93,12 @@ def _require_own_seat(validators: Validators, member: bytes, key: bytes) -> Vali
     raise Refused(Reason.NOT_A_VOTER, "the old key has no lasting seat of this member")
 
 
-def _require_new_key(books: Books, operation: ReplaceNodeKey, place: BlockContext) -> None:
+def _require_new_key(books: Books, operation: ReplaceNodeKey, block: BlockContext) -> None:
     key = operation.new_key
-    epoch = place.spec.epoch_of(place.height)
+    epoch = block.spec.epoch_of(block.height)
     admitted_epochs = range(max(0, epoch - 1), epoch + EPOCHS_AHEAD + 1)
     is_seated = any(books.validators_in_force(each).signer_index(key) is not None for each in admitted_epochs)
     if is_seated or is_reader(books, key) or replacement_of(books, key) or books.has_evidence_against(key):
         raise Refused(Reason.BAD_SEATS, "the new key is in use, or was before")
-    if not all(core.verify_batch(key, operation.proof, [operation.message(place.spec.network_id)])):
+    if not all(core.verify_batch(key, operation.proof, [operation.message(block.spec.network_id)])):
         raise Refused(Reason.BAD_SEATS, "the new key has not signed")

@@ -34,11 +34,11 @@ def _require(holds: bool, otherwise: str) -> None:
         raise Refused(Reason.BAD_PROPOSAL, otherwise)
 
 
-def link_ledger(books: Books, place: BlockContext, change: LinkLedger) -> None:
+def link_ledger(books: Books, block: BlockContext, change: LinkLedger) -> None:
     ledger, key = change.ledger, LedgerLink.key(change.ledger)
     old = books.row(LedgerLink, key)
-    _require(old is not None or place.spec.engine == "simplex", "only simplex gives the certificates that a link needs")
-    _require(ledger[:8] != place.spec.network_id, "a ledger cannot be linked to itself")
+    _require(old is not None or block.spec.engine == "simplex", "only simplex gives the certificates that a link needs")
+    _require(ledger[:8] != block.spec.network_id, "a ledger cannot be linked to itself")
     _require(is_valid_name(change.name), "name (printable characters)")
     others = [(each[1:33], row) for each, row in books.rows(LedgerLink) if each != key]
     _require(len(others) < MAX_LINKS, f"at most {MAX_LINKS} links")
@@ -55,7 +55,7 @@ def link_ledger(books: Books, place: BlockContext, change: LinkLedger) -> None:
         _require(is_same and not change.epoch and not change.next_epoch_too, "epochs and restarts need validators")
         client = old.set_epochs, old.min_epoch, old.epoch, old.height
     terms = change.name, change.epoch_blocks, change.restarts, change.trust_period_s * 1_000
-    stated = *terms, change.max_open, change.max_per_party, change.caps, LinkStatus.OPEN, place.time_ms
+    stated = *terms, change.max_open, change.max_per_party, change.caps, LinkStatus.OPEN, block.time_ms
     checkpoint_ms = 0 if old is None else old.checkpoint_ms  # Votes have retired by it, so it never goes back.
     books.put(LedgerLink, key, LedgerLink(*stated, *client, checkpoint_ms))
 
@@ -82,7 +82,7 @@ def unlink_ledger(books: Books, change: UnlinkLedger) -> None:
     books.put(LedgerLink, LedgerLink.key(change.ledger), replace(link, status=LinkStatus.CLOSED))
 
 
-def force_votes(books: Books, place: BlockContext, change: ForceVotes) -> None:
+def force_votes(books: Books, block: BlockContext, change: ForceVotes) -> None:
     """Record a vote on behalf of a closed link's ledger. Scheduled tasks move the units, to keep this cheap."""
     _require(require_link(books, change.ledger).status is LinkStatus.CLOSED, "the link must be closed first")
     _require(bool(change.vote), "the vote is earmarked or refused")
@@ -94,4 +94,4 @@ def force_votes(books: Books, place: BlockContext, change: ForceVotes) -> None:
         row = replace(record_vote(books, row, position, change.vote), is_forced=True)
         books.put(CrossTradeRow, trade_key(trade), row)
         if row.status is not TradeStatus.EARMARKED:
-            schedule(books, place.time_ms, DueKind.FINISH_CROSS_TRADE, trade)
+            schedule(books, block.time_ms, DueKind.FINISH_CROSS_TRADE, trade)

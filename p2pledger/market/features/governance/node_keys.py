@@ -50,9 +50,9 @@ class GovernedSeatsRule(SetValidatorsRule):
                 expelled
     """
 
-    def apply(self, books: Books, operation: SetValidators, place: BlockContext) -> None:
+    def apply(self, books: Books, operation: SetValidators, block: BlockContext) -> None:
         if not powers_need_votes(books):
-            super().apply(books, operation, place)
+            super().apply(books, operation, block)
             return
         before, names = books.validators_in_force(operation.epoch).members, {seat.name for seat in operation.seats}
         if len(names) < len(operation.seats):
@@ -62,8 +62,8 @@ class GovernedSeatsRule(SetValidatorsRule):
         changes = [seated.get(name) or to.UnseatValidator(name) for name in touched]
         if not 0 < len(changes) <= MAX_CHANGES:
             raise Refused(Reason.BAD_SEATS, f"1 to {MAX_CHANGES} seats must change")
-        message = approval_message(place.spec.network_id, operation.epoch, operation.seats)
-        _accept(books, place, "Change the validators", changes, message, operation.approvals)
+        message = approval_message(block.spec.network_id, operation.epoch, operation.seats)
+        _accept(books, block, "Change the validators", changes, message, operation.approvals)
 
 
 class GovernedActivationRule(ActivateRulesRule):
@@ -78,13 +78,13 @@ class GovernedActivationRule(ActivateRulesRule):
     refuses     bad_activation, too_few_approvals, identifier_used, bad_proposal
     """
 
-    def apply(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
+    def apply(self, books: Books, operation: ActivateRules, block: BlockContext) -> None:
         if not powers_need_votes(books):
-            super().apply(books, operation, place)
+            super().apply(books, operation, block)
             return
         change = to.ActivateRules(operation.version, operation.epoch)
-        message = rules_message(place.spec.network_id, operation.version, operation.epoch)
-        _accept(books, place, f"Activate rules version {operation.version}", [change], message, operation.approvals)
+        message = rules_message(block.spec.network_id, operation.version, operation.epoch)
+        _accept(books, block, f"Activate rules version {operation.version}", [change], message, operation.approvals)
 
 
 def proposal_id(message: bytes) -> bytes:
@@ -94,7 +94,7 @@ def proposal_id(message: bytes) -> bytes:
 
 def _accept(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     title: str,
     changes: Sequence[to.Change],
     message: bytes,
@@ -102,26 +102,26 @@ def _accept(
 ) -> None:
     identifier, option = proposal_id(message), Option("yes", tuple([change.encode() for change in changes]))
     require_room(books, identifier, NOBODY)
-    changes = decoded(option.changes, place.rules_version)  # The fields of a change have narrower bounds.
-    present = books.validators_in_force(place.spec.epoch_of(place.height))
+    changes = decoded(option.changes, block.rules_version)  # The fields of a change have narrower bounds.
+    present = books.validators_in_force(block.spec.epoch_of(block.height))
     signed = set(approving_keys(approvals, message, present))
     silent = {voter_of(books, seat) for seat in present.members if seat.key not in signed}
-    voters = tuple([one if one.account in silent else replace(one, ranking=(1,)) for one in voters_of(books, place)])
-    rules = rules_for(books, place, changes)
+    voters = tuple([one if one.account in silent else replace(one, ranking=(1,)) for one in voters_of(books, block)])
+    rules = rules_for(books, block, changes)
     if verdict_of(rules, voters, 1, is_over=False).status is not ProposalStatus.ACCEPTED:
         raise Refused(Reason.TOO_FEW_APPROVALS, "as votes, they do not pass the voting rule")
-    try_changes(books, place, changes)
+    try_changes(books, block, changes)
     line = replace(
-        entered(books, place, identifier, title, _PROPOSER, (option,)),
+        entered(books, block, identifier, title, _PROPOSER, (option,)),
         status=ProposalStatus.ACCEPTED,
-        decided_height=place.height,
-        unlocked_ms=place.time_ms + 1_000 * max(rule.time_lock_s for rule in rules),
+        decided_height=block.height,
+        unlocked_ms=block.time_ms + 1_000 * max(rule.time_lock_s for rule in rules),
     )
     row = ProposalRow(line, NOBODY, 1, rules, voters, 1)
-    if line.unlocked_ms > place.time_ms:
+    if line.unlocked_ms > block.time_ms:
         put_proposal(books, row)
     else:
-        enact(books, place, row)  # In this block, so that the change holds from the epoch that was signed.
+        enact(books, block, row)  # In this block, so that the change holds from the epoch that was signed.
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

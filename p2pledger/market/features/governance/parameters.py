@@ -16,23 +16,23 @@ _OPERATIONS_AFFORDED: Final = 100
 """The number of operations that voters must be able to afford at a higher fee, so that they can vote it back down."""
 
 
-def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
+def change_parameters(books: Books, block: BlockContext, changes: Mapping[str, int]) -> None:
     """Write new values, which govern the next block. They are validated together, and all are written or none.
 
     Refuses ``bad_parameter`` for an unknown or fixed parameter, and for a value that could halt the chain or lock
     everybody out.
     """
-    require_safe_changes(books, place, changes)
+    require_safe_changes(books, block, changes)
     fee = changes.get("least_fee", 0)
-    if fee > parameters_by_name(books)["least_fee"] and not _voters_can_pay(books, place, fee):
+    if fee > parameters_by_name(books)["least_fee"] and not _voters_can_pay(books, block, fee):
         raise Refused(Reason.BAD_PARAMETER, f"least_fee: too few voters could pay it {_OPERATIONS_AFFORDED} times")
     for name, value in changes.items():
         books.put(ParameterRow, KEYS[name], ParameterRow(value))
 
 
-def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
+def _voters_can_pay(books: Books, block: BlockContext, fee: int) -> bool:
     """Return whether over two thirds of the voters, by seats and by stake, can afford this fee."""
-    voters = voters_of(books, place)
+    voters = voters_of(books, block)
     poor = [voter for voter in voters if books.native_balance(voter.account) < _OPERATIONS_AFFORDED * fee]
     by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)
     return by_seats and 3 * sum(voter.stake for voter in poor) < max(1, sum(voter.stake for voter in voters))

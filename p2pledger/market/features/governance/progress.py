@@ -64,32 +64,32 @@ _BY_HEIGHT: Final = HeightRow.prefix()
 _BY_TIME: Final = TimerRow.prefix()
 
 
-def wake(books: Books, place: BlockContext, reference: bytes) -> int:
+def wake(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: does nothing; it exists only to trigger this block."""
     return 1
 
 
-def advance_proposals(books: Books, place: BlockContext) -> None:
+def advance_proposals(books: Books, block: BlockContext) -> None:
     """At the start of a block, decide the proposals whose deadline has come, and enact those past their time lock."""
     if books.is_empty(Table.GOVERNANCE, _BY_HEIGHT) and books.is_empty(Table.GOVERNANCE, _BY_TIME):
         return
-    for timer in reached_timers(books, place):
-        advance_timer(books, place, timer)
-    request_next_block(books, place)
+    for timer in reached_timers(books, block):
+        advance_timer(books, block, timer)
+    request_next_block(books, block)
 
 
-def reached_timers(books: Books, place: BlockContext) -> Iterator[bytes]:
+def reached_timers(books: Books, block: BlockContext) -> Iterator[bytes]:
     """Yield the keys of the timers that this block serves."""
     is_spent = False
-    for kind, reached in ((HeightRow, place.height), (TimerRow, place.time_ms)):
+    for kind, reached in ((HeightRow, block.height), (TimerRow, block.time_ms)):
         for timer in _reached(books, kind, reached):
-            changes = _ready_changes(books, place, timer) if place.has(Gate.PAGED_ENACTMENT) else []
+            changes = _ready_changes(books, block, timer) if block.has(Gate.PAGED_ENACTMENT) else []
             if not (changes and is_spent):
                 yield timer
             is_spent |= any(isinstance(change, _COSTLY) for change in changes)
 
 
-def _ready_changes(books: Books, place: BlockContext, timer: bytes) -> list[Change]:
+def _ready_changes(books: Books, block: BlockContext, timer: bytes) -> list[Change]:
     """Return the changes of a timer's proposal if it is accepted and has reached its earliest height, else an empty
     list.
     """
@@ -97,28 +97,28 @@ def _ready_changes(books: Books, place: BlockContext, timer: bytes) -> list[Chan
         books.row(ProposalRow, ProposalRow.key(timer[9:17])),
         books.row(OptionsRow, OptionsRow.key(timer[9:17])),
     )
-    if row and stored and row.line.status is ProposalStatus.ACCEPTED and place.height >= row.line.earliest_height:
+    if row and stored and row.line.status is ProposalStatus.ACCEPTED and block.height >= row.line.earliest_height:
         with suppress(Refused):
-            return decoded(stored.options[row.winner - 1].changes, place.rules_version)
+            return decoded(stored.options[row.winner - 1].changes, block.rules_version)
     return []
 
 
-def advance_timer(books: Books, place: BlockContext, timer: bytes) -> None:
+def advance_timer(books: Books, block: BlockContext, timer: bytes) -> None:
     """Decide or enact the proposal of one timer."""
-    _advance(books, place, timer)
+    _advance(books, block, timer)
     # A block with scheduled tasks is followed by one that certifies its root.
-    schedule(books, place.time_ms, DueKind.PROPOSAL, NOBODY)
+    schedule(books, block.time_ms, DueKind.PROPOSAL, NOBODY)
 
 
-def fail_proposal(books: Books, place: BlockContext, timer: bytes) -> None:
+def fail_proposal(books: Books, block: BlockContext, timer: bytes) -> None:
     """End the proposal of a timer whose step has faulted. The members can propose it again."""
     row = books.row(ProposalRow, ProposalRow.key(timer[9:17]))
     books.write(Table.GOVERNANCE, timer, None)
     if row is not None:
-        decided = row.line.decided_height or place.height
+        decided = row.line.decided_height or block.height
         line = replace(row.line, status=ProposalStatus.FAILED, why=Reason.INTERNAL_FAULT.title, decided_height=decided)
         put_proposal(books, replace(row, line=line))
-    schedule(books, place.time_ms, DueKind.PROPOSAL, NOBODY)
+    schedule(books, block.time_ms, DueKind.PROPOSAL, NOBODY)
 
 
 def fail_seat_changes(books: Books, height: int) -> None:
@@ -135,11 +135,11 @@ def fail_seat_changes(books: Books, height: int) -> None:
             put_proposal(books, replace(row, line=line))
 
 
-def request_next_block(books: Books, place: BlockContext) -> None:
+def request_next_block(books: Books, block: BlockContext) -> None:
     """Keep an idle network making blocks while a timer is reached or near."""
-    near = place.height + EPOCHS_AHEAD * place.spec.parameters.epoch_blocks
-    if _reached(books, HeightRow, min(near, 2**63)) or _reached(books, TimerRow, place.time_ms):
-        schedule(books, place.time_ms + 1, DueKind.PROPOSAL, NOBODY)
+    near = block.height + EPOCHS_AHEAD * block.spec.parameters.epoch_blocks
+    if _reached(books, HeightRow, min(near, 2**63)) or _reached(books, TimerRow, block.time_ms):
+        schedule(books, block.time_ms + 1, DueKind.PROPOSAL, NOBODY)
 
 
 def _reached(books: Books, kind: type[HeightRow | TimerRow], reached: int) -> list[bytes]:
@@ -147,36 +147,36 @@ def _reached(books: Books, kind: type[HeightRow | TimerRow], reached: int) -> li
     return list(takewhile(lambda key: key[1:9] <= eight(reached), keys))
 
 
-def _advance(books: Books, place: BlockContext, timer: bytes) -> None:
+def _advance(books: Books, block: BlockContext, timer: bytes) -> None:
     number = timer[9:17]
     row = books.row(ProposalRow, ProposalRow.key(number))
     assert row is not None, "a timer has its proposal"
     if row.line.status is ProposalStatus.OPEN:
-        count_votes(books, place, row)
+        count_votes(books, block, row)
     elif row.line.status is not ProposalStatus.ACCEPTED:
         return  # Another one has cancelled it in this block.
-    elif place.height < row.line.earliest_height:
+    elif block.height < row.line.earliest_height:
         books.put(TimerRow, timer, None)
         books.put(HeightRow, HeightRow.key(eight(row.line.earliest_height), number), HeightRow())
     else:
-        enact(books, place, row)
+        enact(books, block, row)
 
 
-def count_votes(books: Books, place: BlockContext, row: ProposalRow) -> None:
+def count_votes(books: Books, block: BlockContext, row: ProposalRow) -> None:
     """Write an open proposal, and decide it if its outcome is certain."""
     voters = counted_voters(books, row)
-    verdict = verdict_of(row.rules, voters, row.options, is_over=place.time_ms >= row.line.deadline_ms)
+    verdict = verdict_of(row.rules, voters, row.options, is_over=block.time_ms >= row.line.deadline_ms)
     if verdict.status is not ProposalStatus.OPEN:
-        line = replace(row.line, status=verdict.status, why=verdict.why, decided_height=place.height)
+        line = replace(row.line, status=verdict.status, why=verdict.why, decided_height=block.height)
         if verdict.status is ProposalStatus.ACCEPTED:
-            line = replace(line, unlocked_ms=place.time_ms + 1_000 * max(rule.time_lock_s for rule in row.rules))
+            line = replace(line, unlocked_ms=block.time_ms + 1_000 * max(rule.time_lock_s for rule in row.rules))
         row = replace(row, line=line, voters=voters, winner=verdict.winner)
     put_proposal(books, row)
 
 
-def require_powers(books: Books, place: BlockContext, by: bytes, questions: set[Question]) -> None:
+def require_powers(books: Books, block: BlockContext, by: bytes, questions: set[Question]) -> None:
     """Refuse with ``beyond_powers`` unless ``by`` is the designated operator, and may decide all these questions."""
-    operator = operator_at(books, place.time_ms)
+    operator = operator_at(books, block.time_ms)
     if operator is None or operator.member != by:
         raise Refused(Reason.BEYOND_POWERS, "not the designated operator, or its term has ended")
     if beyond := questions.difference(operator.powers):
@@ -194,21 +194,21 @@ def _require_same_holders(books: Books, changes: list[Change], made_height: int)
             raise Refused(Reason.BAD_PROPOSAL, f"a member of this name was admitted since: {name}")
 
 
-def enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
+def enact(books: Books, block: BlockContext, row: ProposalRow) -> None:
     """Make the changes of an accepted proposal, or record why they have become impossible."""
     stored = books.row(OptionsRow, OptionsRow.key(eight(row.line.number)))
     assert stored is not None, "a proposal has its options"
-    changes, mark = decoded(stored.options[row.winner - 1].changes, place.rules_version), books.savepoint()
+    changes, mark = decoded(stored.options[row.winner - 1].changes, block.rules_version), books.savepoint()
     try:
         # The questions that a change touches depend on the state, which may have changed since the proposal.
-        questions = questions_of(books, place, changes)
+        questions = questions_of(books, block, changes)
         if row.line.is_decree:
-            require_powers(books, place, row.proposer, questions)
+            require_powers(books, block, row.proposer, questions)
         elif unasked := questions.difference(rule.question for rule in row.rules):
             raise Refused(Reason.BAD_PROPOSAL, f"it has become a question of {min(unasked).name.lower()}")
         _require_same_holders(books, changes, row.line.made_height)
-        changes = [with_present_key(books, place, change) for change in changes]
-        effective = make_changes(books, place, changes, searched_to=row.searched_to)
+        changes = [with_present_key(books, block, change) for change in changes]
+        effective = make_changes(books, block, changes, searched_to=row.searched_to)
     except SearchUnfinished as unfinished:
         books.roll_back_to(mark)
         books.put(ProposalRow, ProposalRow.key(eight(row.line.number)), replace(row, searched_to=unfinished.party))
@@ -218,5 +218,5 @@ def enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
         why = ": ".join(filter(None, (refusal.reason.title, refusal.rule)))
         line = replace(row.line, status=ProposalStatus.FAILED, why=why)
     else:
-        line = replace(row.line, status=ProposalStatus.ENACTED, enacted_height=place.height, effective_height=effective)
+        line = replace(row.line, status=ProposalStatus.ENACTED, enacted_height=block.height, effective_height=effective)
     put_proposal(books, replace(row, line=line))

@@ -15,12 +15,12 @@ def _finished_ms(books: Books, key: bytes, row: ProposalRow) -> int | None:
     return None if row.line.status.is_pending else 0
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: ProposalRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: ProposalRow) -> int:
     """Delete a finished proposal. The counter of proposals stays, so no number is used twice."""
     books.put(ProposalRow, key, None)
     books.put(OptionsRow, OptionsRow.key(eight(row.line.number)), None)
     books.put(NumberRow, NumberRow.key(row.line.id), None)
-    remember(books, place, row.line.id)
+    remember(books, block, row.line.id)
     return 3
 
 

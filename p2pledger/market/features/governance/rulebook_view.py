@@ -38,23 +38,23 @@ def _line(section: str, name: str, /, **facts: object) -> RuleLine:
 
 
 def _first_height(read: Reading, epoch: int) -> int:
-    return min(epoch * read.place.spec.parameters.epoch_blocks + 1, U64_MAX)
+    return min(epoch * read.block.spec.parameters.epoch_blocks + 1, U64_MAX)
 
 
 def _network(read: Reading) -> Iterator[RuleLine]:
-    place = read.place
-    yield _line("network", "id", value=place.spec.network_id.hex())
-    yield _line("network", "engine", value=place.spec.engine)
+    block = read.block
+    yield _line("network", "id", value=block.spec.network_id.hex())
+    yield _line("network", "engine", value=block.spec.engine)
     yield _line("network", "reading", value="closed" if is_closed(read.books) else "open")
-    yield _line("network", "rules_version", value=place.rules_version)
-    if (coming := next_activation(read.version, place.rules_version)) is not None:
+    yield _line("network", "rules_version", value=block.rules_version)
+    if (coming := next_activation(read.version, block.rules_version)) is not None:
         yield _line("network", "next_rules_version", value=coming[0], from_height=_first_height(read, coming[1]))
     for name, value in parameters_by_name(read.books).items():
         yield _line("parameters", name, value=value)
 
 
 def _validators(read: Reading) -> Iterator[RuleLine]:
-    epoch = read.place.spec.epoch_of(read.place.height)
+    epoch = read.block.spec.epoch_of(read.block.height)
     seats = sorted(read.books.validators_in_force(epoch).members, key=lambda seat: seat.name)
     names = [seat.name for seat in seats]
     for seat in seats:
@@ -67,7 +67,7 @@ def _validators(read: Reading) -> Iterator[RuleLine]:
 
 
 def _voting(read: Reading) -> Iterator[RuleLine]:
-    if not Propose.exists_in(read.place.rules_version):
+    if not Propose.exists_in(read.block.rules_version):
         return
     for question in Question:
         rule = voting_rule(read.books, question)
@@ -81,7 +81,7 @@ def _voting(read: Reading) -> Iterator[RuleLine]:
             time_lock_s=rule.time_lock_s,
             default=rule.default.name.lower(),
         )
-    if (operator := operator_at(read.books, read.place.time_ms)) is not None:
+    if (operator := operator_at(read.books, read.block.time_ms)) is not None:
         powers = tuple([power.name.lower() for power in operator.powers])
         yield _line("operator", read.name(operator.member), powers=powers, until=time_text(operator.until_ms))
     for _, bylaw in read.books.rows(BylawRow):
@@ -96,7 +96,7 @@ def _members(read: Reading) -> Iterator[RuleLine]:
         yield _line("members", name, roles=row.roles, expelled=is_expelled(read.books, account))
     for name, _, row in parties:
         offices = tuple([role for role in row.roles if role not in GRANTED_BY_DEPOSITORIES])
-        if offices and row.sponsor != NOBODY and read.place.has(Gate.VOTED_POWERS):
+        if offices and row.sponsor != NOBODY and read.block.has(Gate.VOTED_POWERS):
             suspended = tuple([role for role in offices if role not in roles_in_force(read.books, row)])
             yield _line(
                 "unconfirmed_offices",
@@ -120,7 +120,7 @@ def _keepers(read: Reading) -> Iterator[RuleLine]:
 def _articles(read: Reading) -> Iterator[RuleLine]:
     for article in ARTICLES:
         known = tuple(
-            [name for name in article.operations if OPERATIONS_BY_NAME[name].exists_in(read.place.rules_version)]
+            [name for name in article.operations if OPERATIONS_BY_NAME[name].exists_in(read.block.rules_version)]
         )
         if known:
             roles = tuple([role.value for role in as_voted(read.books, article).roles])

@@ -49,7 +49,7 @@ def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
 
 
 def entered(
-    books: Books, place: BlockContext, identifier: bytes, title: str, name: str, options: tuple[Option, ...]
+    books: Books, block: BlockContext, identifier: bytes, title: str, name: str, options: tuple[Option, ...]
 ) -> ProposalLine:
     """Give a new proposal the next number, store its options, and return its summary."""
     newest = books.row(NumberRow, NumberRow.key())
@@ -57,14 +57,14 @@ def entered(
     for key in (NumberRow.key(), NumberRow.key(identifier)):
         books.put(NumberRow, key, NumberRow(number))
     books.put(OptionsRow, OptionsRow.key(eight(number)), OptionsRow(options))
-    return ProposalLine(number, identifier, title, name, False, ProposalStatus.OPEN, "", place.height)
+    return ProposalLine(number, identifier, title, name, False, ProposalStatus.OPEN, "", block.height)
 
 
-def _require_open(books: Books, place: BlockContext, identifier: bytes) -> ProposalRow:
+def _require_open(books: Books, block: BlockContext, identifier: bytes) -> ProposalRow:
     row = proposal_of(books, identifier)
     if row is None:
         raise missing(books, identifier, Reason.UNKNOWN_PROPOSAL)
-    if place.time_ms >= row.line.deadline_ms > 0:
+    if block.time_ms >= row.line.deadline_ms > 0:
         raise Refused(Reason.PROPOSAL_CLOSED, f"the deadline was {time_text(row.line.deadline_ms)}")
     if row.line.status is not ProposalStatus.OPEN:
         raise Refused(Reason.PROPOSAL_CLOSED, f"{row.line.status}, decided at height {row.line.decided_height}")
@@ -87,33 +87,33 @@ class ProposeRule:
     def must_sign(self, books: Books, operation: Propose) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: Propose, place: BlockContext) -> None:
-        voters, options = voters_of(books, place), operation.options
+    def execute(self, books: Books, operation: Propose, block: BlockContext) -> None:
+        voters, options = voters_of(books, block), operation.options
         proposer = next((voter for voter in voters if voter.account == operation.by), None)
         if proposer is None:
             raise Refused(Reason.NOT_A_VOTER)
         require_room(books, operation.id, operation.by)
         if sum(len(option.changes) for option in options) > MAX_CHANGES:
             raise Refused(Reason.BAD_PROPOSAL, f"at most {MAX_CHANGES} changes")
-        if 0 < operation.height <= place.height:
+        if 0 < operation.height <= block.height:
             raise Refused(Reason.BAD_PROPOSAL, f"height {operation.height} has passed")
         if len({option.name for option in options} - {"no", "abstain"}) < len(options):
             raise Refused(Reason.BAD_PROPOSAL, "options need different names, other than no and abstain")
         numbers = {str(number) for number in range(len(options) + 1)}
         if any(option.name in numbers - {str(own)} for own, option in enumerate(options, start=1)):
             raise Refused(Reason.BAD_PROPOSAL, "an option is named like the number of another")
-        changes = [decoded(option.changes, place.rules_version) for option in options]
-        rules = rules_for(books, place, [change for option in changes for change in option])
+        changes = [decoded(option.changes, block.rules_version) for option in options]
+        rules = rules_for(books, block, [change for option in changes for change in option])
         for rule in rules:
             if len(options) > 1 and rule.method is not Method.RANKED:
                 raise Refused(
                     Reason.BAD_PROPOSAL, f"several options need a ranked rule for {rule.question.name.lower()}"
                 )
         for option in changes:
-            try_changes(books, place, option)
+            try_changes(books, block, option)
         line = replace(
-            entered(books, place, operation.id, operation.title, proposer.name, options),
-            deadline_ms=place.time_ms + 1_000 * max(rule.deadline_s for rule in rules),
+            entered(books, block, operation.id, operation.title, proposer.name, options),
+            deadline_ms=block.time_ms + 1_000 * max(rule.deadline_s for rule in rules),
             earliest_height=operation.height,
         )
         put_proposal(books, ProposalRow(line, operation.by, len(options), rules, voters, 0))
@@ -133,8 +133,8 @@ class CastVoteRule:
     def must_sign(self, books: Books, operation: CastVote) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CastVote, place: BlockContext) -> None:
-        row, ranking = _require_open(books, place, operation.proposal), operation.ranking
+    def execute(self, books: Books, operation: CastVote, block: BlockContext) -> None:
+        row, ranking = _require_open(books, block, operation.proposal), operation.ranking
         voter = next((voter for voter in row.voters if voter.account == operation.by), None)
         if voter is None:
             raise Refused(Reason.NOT_A_VOTER)
@@ -143,7 +143,7 @@ class CastVoteRule:
         if len(set(ranking)) < len(ranking) or max(ranking, default=0) > row.options:
             raise Refused(Reason.BAD_PROPOSAL, f"a ranking names options 0 to {row.options}, each once")
         voters = tuple([replace(one, ranking=ranking) if one is voter else one for one in row.voters])
-        count_votes(books, place, replace(row, voters=voters))
+        count_votes(books, block, replace(row, voters=voters))
 
 
 class WithdrawProposalRule:
@@ -159,11 +159,11 @@ class WithdrawProposalRule:
     def must_sign(self, books: Books, operation: WithdrawProposal) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: WithdrawProposal, place: BlockContext) -> None:
-        row = _require_open(books, place, operation.proposal)
+    def execute(self, books: Books, operation: WithdrawProposal, block: BlockContext) -> None:
+        row = _require_open(books, block, operation.proposal)
         if row.proposer != operation.by:
             raise Refused(Reason.NOT_PERMITTED, "only the proposer withdraws")
-        line = replace(row.line, status=ProposalStatus.WITHDRAWN, decided_height=place.height)
+        line = replace(row.line, status=ProposalStatus.WITHDRAWN, decided_height=block.height)
         put_proposal(books, replace(row, line=line))
 
 
@@ -180,22 +180,22 @@ class DecreeRule:
     def must_sign(self, books: Books, operation: Decree) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: Decree, place: BlockContext) -> None:
-        require_powers(books, place, operation.by, set())  # before any work is done for a stranger
+    def execute(self, books: Books, operation: Decree, block: BlockContext) -> None:
+        require_powers(books, block, operation.by, set())  # before any work is done for a stranger
         require_room(books, operation.id, operation.by)
-        changes = decoded(operation.changes, place.rules_version)
-        require_powers(books, place, operation.by, questions_of(books, place, changes))
+        changes = decoded(operation.changes, block.rules_version)
+        require_powers(books, block, operation.by, questions_of(books, block, changes))
         if any(isinstance(change, AdmitReader) for change in changes):
             raise Refused(Reason.BEYOND_POWERS, "a reader sees every account, so only a vote admits one")
-        try_changes(books, place, changes)
+        try_changes(books, block, changes)
         name = require_member(books, operation.by).name
-        lock_s = max(rule.time_lock_s for rule in rules_for(books, place, changes)) if powers_need_votes(books) else 0
+        lock_s = max(rule.time_lock_s for rule in rules_for(books, block, changes)) if powers_need_votes(books) else 0
         line = replace(
-            entered(books, place, operation.id, operation.title, name, (Option("yes", operation.changes),)),
+            entered(books, block, operation.id, operation.title, name, (Option("yes", operation.changes),)),
             is_decree=True,
             status=ProposalStatus.ACCEPTED,
-            decided_height=place.height,
-            unlocked_ms=place.time_ms + 1_000 * lock_s,
+            decided_height=block.height,
+            unlocked_ms=block.time_ms + 1_000 * lock_s,
         )
         put_proposal(books, ProposalRow(line, operation.by, 1, (), (), 1))
 

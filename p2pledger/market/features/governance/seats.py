@@ -35,22 +35,22 @@ def voter_of(books: Books, seat: Validator) -> bytes:
     return member if party_named(books, member) is not None else account_of_key(seat.key)
 
 
-def voters_of(books: Books, place: BlockContext) -> tuple[VoterLine, ...]:
+def voters_of(books: Books, block: BlockContext) -> tuple[VoterLine, ...]:
     """Return the voters at this block, sorted by name."""
     voters: dict[bytes, VoterLine] = {}
-    for seat in books.validators_in_force(place.spec.epoch_of(place.height)).members:
+    for seat in books.validators_in_force(block.spec.epoch_of(block.height)).members:
         account = voter_of(books, seat)
         if not is_expelled(books, account):
-            stake = books.staked(seat.key).amount if place.spec.engine in ("pos", "dpos") else seat.weight
+            stake = books.staked(seat.key).amount if block.spec.engine in ("pos", "dpos") else seat.weight
             had = voters.get(account, VoterLine("", account, 0, 0, None))
             voters[account] = VoterLine(seat.name, account, had.seats + 1, had.stake + stake, None)
     return tuple(sorted(voters.values(), key=lambda voter: (voter.name, voter.account)))
 
 
-def with_present_key(books: Books, place: BlockContext, change: Change) -> Change:
+def with_present_key(books: Books, block: BlockContext, change: Change) -> Change:
     """Update a proposed seat whose member has replaced its key since the proposal. Return other changes as they are."""
     if isinstance(change, SeatValidator) and replacement_of(books, change.key):
-        for seat in books.validators_in_force(place.spec.epoch_of(place.height) + EPOCHS_AHEAD).members:
+        for seat in books.validators_in_force(block.spec.epoch_of(block.height) + EPOCHS_AHEAD).members:
             if seat.name == change.name:
                 return SeatValidator(change.name, seat.key, change.weight)
     return change
@@ -62,9 +62,9 @@ class Seats:
     Only the result is validated, so the order of changes does not matter.
     """
 
-    def __init__(self, books: Books, place: BlockContext) -> None:
-        self._books, self._place = books, place
-        self._epoch = place.spec.epoch_of(place.height) + EPOCHS_AHEAD
+    def __init__(self, books: Books, block: BlockContext) -> None:
+        self._books, self._block = books, block
+        self._epoch = block.spec.epoch_of(block.height) + EPOCHS_AHEAD
         self._before = books.validators_in_force(self._epoch).members
         self._seats = list(self._before)
 
@@ -86,7 +86,7 @@ class Seats:
 
     def vacate(self) -> None:
         """Remove the seats of expelled members, if the engine allows seats to change."""
-        if self._place.spec.engine == "simplex":
+        if self._block.spec.engine == "simplex":
             self._seats = self._voting(self._seats)
 
     def finish(self) -> int:
@@ -109,11 +109,11 @@ class Seats:
         if total - sum(new) < quorum_of(total) and not (len(new) == 1 and len(present) < _FEWEST_TOLERANT):
             raise Refused(Reason.LOCKS_OUT, "the chain would stop without the new keys; seat fewer at once")
         write_seats(books, self._epoch, seats)
-        return self._epoch * self._place.spec.parameters.epoch_blocks + 1
+        return self._epoch * self._block.spec.parameters.epoch_blocks + 1
 
     def _voting(self, seats: Iterable[Validator]) -> list[Validator]:
         return [seat for seat in seats if not is_expelled(self._books, voter_of(self._books, seat))]
 
     def _require_simplex(self) -> None:
-        if self._place.spec.engine != "simplex":
+        if self._block.spec.engine != "simplex":
             raise Refused(Reason.WRONG_ENGINE, "only simplex changes its validators by vote")

@@ -98,9 +98,9 @@ class UsedContent(PartRow):
     request: bytes
 
 
-def lifetime_ms(books: Books, place: BlockContext) -> int:
+def lifetime_ms(books: Books, block: BlockContext) -> int:
     """Return how long after a use every newly signed repeat is refused."""
-    if not place.has(Gate.KEYS_EXPIRE):
+    if not block.has(Gate.KEYS_EXPIRE):
         return DAY_MS
     row = books.row(ParameterRow, KEYS["idempotency_days"])
     return DAY_MS * (row.value if row and row.value else DEFAULT_IDEMPOTENCY_DAYS)
@@ -112,18 +112,18 @@ def live_periods(books: Books) -> list[bytes]:
     return [number.to_bytes(4) for number in ((row.number - 1, row.number) if row else (0,))]
 
 
-def read_uses(books: Books, place: BlockContext, *prefix: bytes) -> list[UsedKey]:
+def read_uses(books: Books, block: BlockContext, *prefix: bytes) -> list[UsedKey]:
     """Return the first page of the uses with a period, a key, an owner and optionally a request."""
-    limit = MAX_COMPARED_WITH_EXPIRY if place.has(Gate.KEYS_EXPIRE) else MAX_COMPARED
+    limit = MAX_COMPARED_WITH_EXPIRY if block.has(Gate.KEYS_EXPIRE) else MAX_COMPARED
     return [UsedKey.decode(value) for _, value in books.state.scan(Table.SHARED, UsedKey.prefix(*prefix), None, limit)]
 
 
-def drop_expired(books: Books, place: BlockContext, uses: list[UsedKey], at_ms: int) -> list[UsedKey]:
+def drop_expired(books: Books, block: BlockContext, uses: list[UsedKey], at_ms: int) -> list[UsedKey]:
     """Return the uses whose lifetime has not ended at a time. The time 0 keeps all."""
-    if not (uses and at_ms and place.has(Gate.KEYS_EXPIRE)):
+    if not (uses and at_ms and block.has(Gate.KEYS_EXPIRE)):
         return uses
     period = books.row(KeyPeriod, KeyPeriod.key())
-    expired_ms = at_ms - lifetime_ms(books, place)
+    expired_ms = at_ms - lifetime_ms(books, block)
 
     def start_ms(use: UsedKey) -> int:
         jump_ms = period.jump_ms if period and use.height < period.jump_height else 0
@@ -132,35 +132,35 @@ def drop_expired(books: Books, place: BlockContext, uses: list[UsedKey], at_ms: 
     return [use for use in uses if start_ms(use) > expired_ms]
 
 
-def find_first(books: Books, place: BlockContext, owner: bytes, once: Once, at_ms: int) -> tuple[UsedKey | None, bool]:
+def find_first(books: Books, block: BlockContext, owner: bytes, once: Once, at_ms: int) -> tuple[UsedKey | None, bool]:
     """Return the use that a call signed at ``at_ms`` repeats, if any, and whether other uses forbid the call."""
     matches: list[UsedKey] = []
     is_reused = False
     for period in live_periods(books):
-        if not (page := read_uses(books, place, period, once.key, owner)):
+        if not (page := read_uses(books, block, period, once.key, owner)):
             continue
-        same_request = read_uses(books, place, period, once.key, owner, once.request)
-        live = drop_expired(books, place, page, at_ms)
-        matches += drop_expired(books, place, same_request, at_ms)
+        same_request = read_uses(books, block, period, once.key, owner, once.request)
+        live = drop_expired(books, block, page, at_ms)
+        matches += drop_expired(books, block, same_request, at_ms)
         matches += [use for use in live if use.content == once.content]
         if len(page) == MAX_COMPARED_WITH_EXPIRY:
             prefix = period + once.key + owner
-            matches += drop_expired(books, place, _read_indexed(books, place, prefix, once), at_ms)
+            matches += drop_expired(books, block, _read_indexed(books, block, prefix, once), at_ms)
             is_reused |= _has_unindexed_uses(books, prefix)
         # A full page may hide a live use.
         is_reused |= once.is_strict and (bool(live) or len(page) == MAX_COMPARED_WITH_EXPIRY)
         is_reused |= len(same_request) == MAX_COMPARED_WITH_EXPIRY
-    if place.has(Gate.KEYS_EXPIRE):
+    if block.has(Gate.KEYS_EXPIRE):
         return max(matches, key=lambda use: use.height, default=None), is_reused
     return next(iter(matches), None), is_reused
 
 
-def _read_indexed(books: Books, place: BlockContext, prefix: bytes, once: Once) -> list[UsedKey]:
+def _read_indexed(books: Books, block: BlockContext, prefix: bytes, once: Once) -> list[UsedKey]:
     """Return the uses with a call's content that have the request of the newest indexed one."""
     if not (newest := books.state.scan(Table.SHARED, UsedContent.prefix(prefix, once.content), None, 1)):
         return []
     request = UsedContent.decode(newest[0][1]).request
-    return [use for use in read_uses(books, place, prefix, request) if use.content == once.content]
+    return [use for use in read_uses(books, block, prefix, request) if use.content == once.content]
 
 
 def _has_unindexed_uses(books: Books, prefix: bytes) -> bool:
@@ -170,22 +170,22 @@ def _has_unindexed_uses(books: Books, prefix: bytes) -> bool:
     return len(uses) > MAX_COMPARED_WITH_EXPIRY
 
 
-def check_key(state: Readable, place: BlockContext, account: bytes, once: Once) -> tuple[Reason, str] | None:
+def check_key(state: Readable, block: BlockContext, account: bytes, once: Once) -> tuple[Reason, str] | None:
     """Return the reason and the rule name with which a transaction's key refuses it, or None."""
     books = Books(state)
-    first, is_reused = find_first(books, place, signer_of(books, account), once, min(once.earliest_ms, place.time_ms))
+    first, is_reused = find_first(books, block, signer_of(books, account), once, min(once.earliest_ms, block.time_ms))
     if first:
         return Reason.ALREADY_DONE, first.transaction.hex()
     return (Reason.KEY_REUSED, "") if is_reused else None
 
 
-def use_key(books: Books, place: BlockContext, signed: SignedTransaction, once: Once) -> None:
+def use_key(books: Books, block: BlockContext, signed: SignedTransaction, once: Once) -> None:
     """Record the key of a transaction that has succeeded."""
     body, signer = signed.transaction, signed.signers[0][:DIGEST_BYTES]
-    outcome = place.height, place.time_ms, len(body.operations), once.objects
+    outcome = block.height, block.time_ms, len(body.operations), once.objects
     row = UsedKey(once.content, signed.id, signer, *outcome, once.latest_ms)
     prefix = live_periods(books)[-1] + once.key + signer_of(books, body.fee_payer)
-    if place.has(Gate.KEYS_EXPIRE):
+    if block.has(Gate.KEYS_EXPIRE):
         page = books.state.scan(Table.SHARED, UsedKey.prefix(prefix), None, MAX_COMPARED_WITH_EXPIRY)
         if len(page) == MAX_COMPARED_WITH_EXPIRY:  # The new use lies beyond the page, or displaces its last one.
             last_key, last_value = page[-1]
@@ -201,17 +201,17 @@ def _index_use(books: Books, prefix: bytes, request: bytes, use: UsedKey) -> Non
     books.put(UsedContent, UsedContent.key(prefix, use.content, newest_first), UsedContent(request))
 
 
-def forget_keys(branch: core.Branch, place: BlockContext, limit: int, *, has_transactions: bool = False) -> None:
+def forget_keys(branch: core.Branch, block: BlockContext, limit: int, *, has_transactions: bool = False) -> None:
     """Advance the period if it is over, and delete up to ``limit`` expired keys and as many rows of their index."""
     if not _has_keys(branch):
         return
     books = Books(branch)
     before = books.row(KeyPeriod, KeyPeriod.key())
-    period = _advance_period(before, place, lifetime_ms(books, place))
-    if place.has(Gate.KEYS_EXPIRE):
-        if not period.jump_height or 0 < period.busy_ms <= place.time_ms - _MIN_JUMP_MS:
-            period = replace(period, jump_height=place.height, jump_ms=place.time_ms)
-        period = replace(period, busy_ms=place.time_ms if has_transactions else 0)
+    period = _advance_period(before, block, lifetime_ms(books, block))
+    if block.has(Gate.KEYS_EXPIRE):
+        if not period.jump_height or 0 < period.busy_ms <= block.time_ms - _MIN_JUMP_MS:
+            period = replace(period, jump_height=block.height, jump_ms=block.time_ms)
+        period = replace(period, busy_ms=block.time_ms if has_transactions else 0)
     if period != before:
         branch.put(Table.SHARED, KeyPeriod.key(), period.encode())
     for kind in UsedKey, UsedContent:
@@ -230,14 +230,14 @@ def _delete_before(branch: core.Branch, kind: type[PartRow], period: int, limit:
         limit -= branch.delete_prefix(Table.SHARED, oldest[0][0][: len(first_live)], limit)
 
 
-def _advance_period(period: KeyPeriod | None, place: BlockContext, length_ms: int) -> KeyPeriod:
+def _advance_period(period: KeyPeriod | None, block: BlockContext, length_ms: int) -> KeyPeriod:
     if period is None:
-        return KeyPeriod(1, place.time_ms, 0)
-    has_aged = place.time_ms >= period.start_ms + length_ms
+        return KeyPeriod(1, block.time_ms, 0)
+    has_aged = block.time_ms >= period.start_ms + length_ms
     if not period.aged_height:
-        return replace(period, aged_height=place.height) if has_aged else period
-    if not has_aged and place.has(Gate.KEYS_EXPIRE):  # The lifetime has grown.
+        return replace(period, aged_height=block.height) if has_aged else period
+    if not has_aged and block.has(Gate.KEYS_EXPIRE):  # The lifetime has grown.
         return replace(period, aged_height=0)
-    if place.height > period.aged_height + place.spec.parameters.replay_window:
-        return replace(period, number=period.number + 1, start_ms=place.time_ms, aged_height=0)
+    if block.height > period.aged_height + block.spec.parameters.replay_window:
+        return replace(period, number=period.number + 1, start_ms=block.time_ms, aged_height=0)
     return period

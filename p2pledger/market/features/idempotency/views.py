@@ -40,7 +40,7 @@ def _find_uses(read: Reading, fields: Fields, at_ms: int) -> KeyUses:
     if not request:
         read.scope.require("the idempotency keys of", [account])
         found = [(owner, row) for each in live_periods(read.books) for row in _live_uses(read, at_ms, each, key, owner)]
-    elif first := find_first(read.books, read.place, owner, Once(key, request, content), at_ms)[0]:
+    elif first := find_first(read.books, read.block, owner, Once(key, request, content), at_ms)[0]:
         found = [(owner, first)]
     else:
         found = list(_search_accounts(read, key, request, at_ms))
@@ -49,11 +49,11 @@ def _find_uses(read: Reading, fields: Fields, at_ms: int) -> KeyUses:
         for payer, row in found
         if row.transaction == named or read.scope.may_read(payer)
     ]
-    return KeyUses(read.place.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
+    return KeyUses(read.block.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
 
 
 def _live_uses(read: Reading, at_ms: int, *prefix: bytes) -> list[UsedKey]:
-    return drop_expired(read.books, read.place, read_uses(read.books, read.place, *prefix), at_ms)
+    return drop_expired(read.books, read.block, read_uses(read.books, read.block, *prefix), at_ms)
 
 
 def _search_accounts(read: Reading, key: bytes, request: bytes, at_ms: int) -> Iterator[tuple[bytes, UsedKey]]:

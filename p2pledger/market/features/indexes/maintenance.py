@@ -192,11 +192,11 @@ def _is_indexed(sources: IndexesByTable, table: int, gates: Container[Gate]) -> 
 
 
 def update_indexes(
-    sources: IndexesByTable, parent: core.Version, version: core.Version, place: BlockContext, *, in_bulk: bool
+    sources: IndexesByTable, parent: core.Version, version: core.Version, block: BlockContext, *, in_bulk: bool
 ) -> tuple[core.Version, tuple[Fault, ...]]:
     """Return the state after a block with its indexes, and the fault of an index function if there was one."""
     books = Books(version)
-    stored = {gate: progress_of(books, gate) for gate in GATES if place.has(gate)}
+    stored = {gate: progress_of(books, gate) for gate in GATES if block.has(gate)}
     if any(row and row.has_failed for row in stored.values()):
         stored = {}
     cursors = {gate: row.cursor if row else _first_cursor(sources, parent, gate) for gate, row in stored.items()}
@@ -214,11 +214,11 @@ def update_indexes(
             rest = [table for table in tables if not (is_done_by_core and table in CORE_TABLES)]
             changes = _changes(sources, parent, version, rest, cursors)
             for gate in unfinished:
-                if stored[gate] or place.has(Gate.OPEN_BUSINESS_FOLLOWS):  # Version 5 begins one block later.
+                if stored[gate] or block.has(Gate.OPEN_BUSINESS_FOLLOWS):  # Version 5 begins one block later.
                     cursors[gate] = _add_batch(_added_by(sources, gate), changes, version, cursors[gate])
         except Exception as error:
             # Only a node whose core did its part knows that the fault is not in the part that the core replaces.
-            faults = (contain(error, place, "index", b"", is_final=is_done_by_core or not needs_core),)
+            faults = (contain(error, block, "index", b"", is_final=is_done_by_core or not needs_core),)
             changes, cursors = defaultdict(Counter), dict.fromkeys(cursors, b"")
         for index, counts in changes.items():
             change_entries(branch, index, counts)
@@ -229,14 +229,14 @@ def update_indexes(
             if (progress := IndexProgress(cursor, has_failed=bool(faults))) != stored[gate]:
                 books.put(IndexProgress, progress_key(gate), progress)
                 if cursor != COMPLETE and not faults:
-                    schedule(books, place.time_ms + 1, DueKind.INDEX_ROWS, bytes(32))
+                    schedule(books, block.time_ms + 1, DueKind.INDEX_ROWS, bytes(32))
         books.post(branch)
         indexed = branch.commit()
     version.release()
     return indexed, faults
 
 
-def request_block(books: Books, place: BlockContext, reference: bytes) -> int:
+def request_block(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: makes an idle network produce the block that indexes the next batch."""
     return 1
 

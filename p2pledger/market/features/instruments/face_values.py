@@ -50,9 +50,9 @@ class SetFaceValueRule:
     def must_sign(self, books: Books, operation: SetFaceValue) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetFaceValue, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetFaceValue, block: BlockContext) -> None:
         asset = require_asset(books, operation.asset)
-        permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
+        permissions.require(books, block, operation.by, operation.code, asset=operation.asset)
         if asset.kind is not AssetKind.SECURITY:
             raise Refused(Reason.BAD_DESCRIPTION, rule="money has no face value")
         row = FaceValueRow(operation.face_value) if operation.face_value else None
@@ -67,7 +67,7 @@ def face_values(read: Reading, fields: Fields) -> FaceValueList:
     return FaceValueList(*page_of(lines, lambda line: line.asset, after))
 
 
-def _restate(books: Books, place: BlockContext, change: Change, key: bytes, row: FaceValueRow) -> None:
+def _restate(books: Books, block: BlockContext, change: Change, key: bytes, row: FaceValueRow) -> None:
     """Divide the face value in a split. A stock dividend adds units of the same face value."""
     if change.terms.kind is ReorganisationKind.SPLIT:
         divided = row.face_value / change.kept

@@ -48,10 +48,10 @@ class SetHolderRulesRule:
     def must_sign(self, books: Books, operation: SetHolderRules) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetHolderRules, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetHolderRules, block: BlockContext) -> None:
         asset = operation.asset
         require_asset(books, asset)
-        permissions.require(books, place, operation.by, operation.code, asset=asset)
+        permissions.require(books, block, operation.by, operation.code, asset=asset)
         if not all(is_valid_country(country) for country in operation.countries):
             raise Refused(Reason.BAD_PARTY, rule="country (ISO 3166-1 alpha-2)")
         if operation.most_holders or operation.most_share_ppm:
@@ -65,13 +65,13 @@ class SetHolderRulesRule:
             operation.most_share_ppm,
         )
         if not any(conditions):
-            _end_counting(books, place, asset)
+            _end_counting(books, block, asset)
             return
-        if present is None and place.has(Gate.PAGED_HOLDER_COUNTS):
+        if present is None and block.has(Gate.PAGED_HOLDER_COUNTS):
             if books.row(Counting, Counting.key(asset)) is not None:
                 raise until_counted(books, asset)
             set_asset_flag(books, asset, AssetFlag.HOLDERS, True)
-            _count(books, place, asset, Counting())
+            _count(books, block, asset, Counting())
         elif present is None:
             sums = recount(books, asset, MOST_COUNTED)
             for holder, amount in sums.items():
@@ -82,24 +82,24 @@ class SetHolderRulesRule:
         books.put(HolderRules, asset, HolderRules(version, *conditions))
 
 
-def count_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+def count_holders(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: adds an asset's next holdings to its holder totals, or deletes its next totals."""
     if (row := books.row(Counting, Counting.key(reference[:16]))) is not None:
-        _count(books, place, reference[:16], row)
+        _count(books, block, reference[:16], row)
     return _PAGE_COST
 
 
-def _count(books: Books, place: BlockContext, asset: bytes, row: Counting) -> None:
+def _count(books: Books, block: BlockContext, asset: bytes, row: Counting) -> None:
     if count_next(books, asset, row, HOLDING_PAGE):
         # Counting goes first: a settlement that came before it would fail through nobody's fault.
-        schedule(books, place.time_ms if row.is_clearing else 0, DueKind.COUNT_HOLDERS, asset + bytes(16))
+        schedule(books, block.time_ms if row.is_clearing else 0, DueKind.COUNT_HOLDERS, asset + bytes(16))
 
 
-def _end_counting(books: Books, place: BlockContext, asset: bytes) -> None:
+def _end_counting(books: Books, block: BlockContext, asset: bytes) -> None:
     books.put(HolderRules, asset, None)
     set_asset_flag(books, asset, AssetFlag.HOLDERS | AssetFlag.COUNTING, False)
-    if place.has(Gate.PAGED_HOLDER_COUNTS):
-        _count(books, place, asset, Counting(is_clearing=True))
+    if block.has(Gate.PAGED_HOLDER_COUNTS):
+        _count(books, block, asset, Counting(is_clearing=True))
         return
     keys: list[bytes] = []
     for key, _ in books.rows(HolderSum, asset):

@@ -62,10 +62,10 @@ class DescribeRule:
         yield operation.by
         yield require_asset(books, operation.asset).issuer
 
-    def execute(self, books: Books, operation: Describe, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Describe, block: BlockContext) -> None:
         asset = operation.asset
         row, present = require_asset(books, asset), books.row(InstrumentRow, asset)
-        permissions.require(books, place, operation.by, operation.code, asset=asset)
+        permissions.require(books, block, operation.by, operation.code, asset=asset)
         if present is not None and present.status is InstrumentStatus.ACTIVE:
             raise Refused(Reason.BAD_DESCRIPTION, rule=f"status of {asset_text(asset)}")
         _require_sound(operation, row.name)
@@ -86,20 +86,20 @@ class DescribeRule:
                 operation.documents,
             ),
         )
-        if operation.issue_size and used_issue_size(books, place, asset) > operation.issue_size:
+        if operation.issue_size and used_issue_size(books, block, asset) > operation.issue_size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(asset)}")
         was_mirror = present is not None and present.nature is Nature.MIRROR
-        if was_mirror and operation.nature is not Nature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
-            require_issuable(books, place, asset, 0)  # Its units become real without being issued.
-            require_authorised(books, place, asset)
-        require_distinct(books, NameKind.TICKER, operation.ticker, asset[:12], place.rules_version)
-        require_distinct(books, NameKind.INSTRUMENT, row.name, asset[:12], place.rules_version)
+        if was_mirror and operation.nature is not Nature.MIRROR and block.has(Gate.LIMITS_SPAN_REGISTERS):
+            require_issuable(books, block, asset, 0)  # Its units become real without being issued.
+            require_authorised(books, block, asset)
+        require_distinct(books, NameKind.TICKER, operation.ticker, asset[:12], block.rules_version)
+        require_distinct(books, NameKind.INSTRUMENT, row.name, asset[:12], block.rules_version)
         if present is None:
-            take_name(books, NameKind.INSTRUMENT, row.name, asset[:12], place.rules_version)
+            take_name(books, NameKind.INSTRUMENT, row.name, asset[:12], block.rules_version)
         else:
             free_name(books, NameKind.TICKER, present.ticker, asset[:12])
-        take_name(books, NameKind.TICKER, operation.ticker, asset[:12], place.rules_version)
-        set_blocking_flag(books, place, asset, AssetFlag.INACTIVE, True)
+        take_name(books, NameKind.TICKER, operation.ticker, asset[:12], block.rules_version)
+        set_blocking_flag(books, block, asset, AssetFlag.INACTIVE, True)
         set_asset_flag(books, asset, AssetFlag.PERMISSIONED, permissions.is_permissioned(books, asset))
 
 
@@ -131,18 +131,18 @@ class SetStatusRule:
     def must_sign(self, books: Books, operation: SetStatus) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetStatus, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetStatus, block: BlockContext) -> None:
         asset = operation.asset
         row = require_asset(books, asset)
-        permissions.require(books, place, operation.by, operation.code, asset=asset)
+        permissions.require(books, block, operation.by, operation.code, asset=asset)
         present = books.row(InstrumentRow, asset)
         if present is None:
             raise Refused(Reason.UNKNOWN_RECORD, rule=f"description of {asset_text(asset)}")
         is_active = operation.status is InstrumentStatus.ACTIVE
-        if is_active and not is_accredited(books, place, holder_of(books, row.issuer)):
+        if is_active and not is_accredited(books, block, holder_of(books, row.issuer)):
             raise Refused(Reason.NOT_ACCREDITED, rule=f"accreditation for {asset_text(asset)}")
         books.put(InstrumentRow, asset, present.with_status(operation.status))
-        set_blocking_flag(books, place, asset, AssetFlag.INACTIVE, not is_active)
+        set_blocking_flag(books, block, asset, AssetFlag.INACTIVE, not is_active)
 
 
 class AccreditRule:
@@ -159,8 +159,8 @@ class AccreditRule:
     def must_sign(self, books: Books, operation: Accredit) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: Accredit, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: Accredit, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         if books.row(Party, operation.issuer) is None:
             raise Refused(Reason.UNKNOWN_PARTY)
         party, present = holder_of(books, operation.by), books.row(Accreditation, operation.issuer)
@@ -183,15 +183,15 @@ class SetVenueRule:
     def must_sign(self, books: Books, operation: SetVenue) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetVenue, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetVenue, block: BlockContext) -> None:
         require_asset(books, operation.asset)
-        permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
+        permissions.require(books, block, operation.by, operation.code, asset=operation.asset)
         if books.row(Party, operation.venue) is None:
             raise Refused(Reason.UNKNOWN_PARTY)
         if not has_role(books, operation.venue, Role.VENUE):
             raise Refused(Reason.BAD_PARTY, rule="role venue")
         key = venue_key(operation.asset, operation.venue)
-        books.put(Venue, key, Venue(operation.on, place.time_ms))
+        books.put(Venue, key, Venue(operation.on, block.time_ms))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -80,14 +80,14 @@ class ReconcileRule:
             raise Refused(Reason.UNKNOWN_REGISTER)
         yield register.depository
 
-    def execute(self, books: Books, operation: Reconcile, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Reconcile, block: BlockContext) -> None:
         asset, register = operation.asset, books.register(register_of(operation.asset))
         if register is None:
             raise Refused(Reason.UNKNOWN_REGISTER)
-        permissions.require(books, place, register.depository, operation.code, asset=asset, amount=operation.total)
+        permissions.require(books, block, register.depository, operation.code, asset=asset, amount=operation.total)
         if not is_mirror(books, asset):
             raise Refused(Reason.NOT_A_MIRROR, f"nature of {asset_text(asset)}")
-        if operation.day * _DAY_MS > place.time_ms:
+        if operation.day * _DAY_MS > block.time_ms:
             raise Refused(Reason.WRONG_TIME, "a statement is about a day that has begun")
         if operation.day < (first_day := first_kept_day(books, asset)):
             raise Refused(Reason.RETIRED, f"the statements before {day_text(first_day)}")
@@ -96,7 +96,7 @@ class ReconcileRule:
             raise Refused(Reason.WRONG_TIME, "a statement about this day is there")
         later = [each for each in changes_since(books, asset) if operation.day <= each.terms.record_day]
         total = later[0].circulating if later else circulating(books, asset)
-        row = Statement(operation.total, total, operation.statement, place.height, place.time_ms)
+        row = Statement(operation.total, total, operation.statement, block.height, block.time_ms)
         books.put(Statement, key, row)
 
 

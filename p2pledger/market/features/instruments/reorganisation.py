@@ -19,10 +19,10 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 
-def _restate(books: Books, place: BlockContext, change: Change, key: bytes, row: InstrumentRow) -> None:
+def _restate(books: Books, block: BlockContext, change: Change, key: bytes, row: InstrumentRow) -> None:
     if change.is_rescaling and row.issue_size:
         # Another register may still count old units, which would undo the effect of a reverse split.
-        present = circulating if place.has(Gate.LIMITS_SPAN_REGISTERS) else outstanding
+        present = circulating if block.has(Gate.LIMITS_SPAN_REGISTERS) else outstanding
         size = max(ceil(row.issue_size * change.kept), present(books, change.asset))
         books.put(InstrumentRow, key, replace(row, issue_size=min(size, U64_MAX)))
 

@@ -49,7 +49,7 @@ def _asset_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 def _accreditation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for account in accounts:
         row = read.books.row(Accreditation, account)
-        if row and row.until_ms and abs(row.until_ms - read.place.time_ms) <= EXPIRY_NOTICE_MS:
+        if row and row.until_ms and abs(row.until_ms - read.block.time_ms) <= EXPIRY_NOTICE_MS:
             sentence = f"ask {read.called(row.by)} to renew your accreditation: you cannot issue after its expiry"
             yield TaskLine("renew_accreditation", b"", account, row.until_ms, sentence)
 

@@ -43,7 +43,7 @@ def _finished_ms(books: Books, key: bytes, row: Statement) -> int | None:
     return None if superseded_ms is None else max(superseded_ms, row.time_ms)
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: Statement) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: Statement) -> int:
     keys, _ = _oldest(books, key[:16])
     for each in keys:
         books.put(Statement, each, None)

@@ -14,7 +14,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 
-def _scale(books: Books, place: BlockContext, change: Change, key: bytes, row: Link) -> None:
+def _scale(books: Books, block: BlockContext, change: Change, key: bytes, row: Link) -> None:
     if key[8:] == change.asset[:12] and change.is_rescaling:
         limit, restated = (min(int(each * change.kept), U64_MAX) for each in (row.limit, row.used))
         books.put(Link, key, replace(row, limit=limit, crossed_before=row.crossed, restated=restated))

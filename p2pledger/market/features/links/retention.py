@@ -15,9 +15,9 @@ def _finished_ms(books: Books, key: bytes, row: Crossing) -> int:
     return row.time_ms
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: Crossing) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: Crossing) -> int:
     books.put(Crossing, key, None)
-    remember(books, place, key)
+    remember(books, block, key)
     pair = RetiredCrossings.key(row.source, row.target)
     before = books.row(RetiredCrossings, pair) or RetiredCrossings(0)
     books.put(RetiredCrossings, pair, RetiredCrossings(before.amount + row.amount))

@@ -142,7 +142,7 @@ class AgreeLinkRule:
         yield _depository(books, operation.source)
         yield _depository(books, operation.target)
 
-    def execute(self, books: Books, operation: AgreeLink, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: AgreeLink, block: BlockContext) -> None:
         source, target, instrument = operation.source, operation.target, operation.instrument
         require_amount(operation.limit)
         if source == target:
@@ -150,16 +150,16 @@ class AgreeLinkRule:
         # Money has no ISIN: it reaches other banks by payments, through reserves.
         if not is_valid_isin(instrument.decode("ascii", "replace")):
             raise Refused(Reason.BAD_ISIN)
-        if not holds_until(operation.until_ms, place.time_ms):
+        if not holds_until(operation.until_ms, block.time_ms):
             raise Refused(Reason.WRONG_TIME, "a link ends at a moment to come")
         for register in (source, target):
             actor = _depository(books, register)
-            permissions.require(books, place, actor, operation.code, register=register, amount=operation.limit)
+            permissions.require(books, block, actor, operation.code, register=register, amount=operation.limit)
         key = link_key(source, target, instrument)
         books.asset(instrument + source)  # The limit is in its units, so its register must be open.
         present = books.row(Link, key) or Link(0, 0, False)
         books.put(Link, key, replace(present, limit=operation.limit, until_ms=operation.until_ms, is_open=True))
-        request_indexing(books, place, Link.table)
+        request_indexing(books, block, Link.table)
 
 
 class EndLinkRule:
@@ -176,12 +176,12 @@ class EndLinkRule:
     def must_sign(self, books: Books, operation: EndLink) -> Iterator[bytes]:
         yield operation.depository
 
-    def execute(self, books: Books, operation: EndLink, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: EndLink, block: BlockContext) -> None:
         source, target, depository = operation.source, operation.target, operation.depository
         own = target if _depository(books, target) == depository else source
         _depository(books, source)
-        permissions.require(books, place, depository, operation.code, register=own)
-        if place.has(Gate.EXPELLED_KEEPERS_YIELD):  # The link may be its holders' only way to another register.
+        permissions.require(books, block, depository, operation.code, register=own)
+        if block.has(Gate.EXPELLED_KEEPERS_YIELD):  # The link may be its holders' only way to another register.
             require_unexpelled(books, [depository])
         key = link_key(source, target, operation.instrument)
         present = books.row(Link, key)
@@ -206,14 +206,14 @@ class CrossRule:
     def must_sign(self, books: Books, operation: Cross) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: Cross, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Cross, block: BlockContext) -> None:
         account, asset, target, amount = operation.account, operation.asset, operation.target, operation.amount
         require_amount(amount)
         here, there = require_asset(books, asset), require_asset(books, target)
         source_register, target_register, instrument = register_of(asset), operation.register, asset[:12]
         key = link_key(source_register, target_register, instrument)
         link = books.row(Link, key)
-        if link is None or not link.is_open or not holds_until(link.until_ms, place.time_ms):
+        if link is None or not link.is_open or not holds_until(link.until_ms, block.time_ms):
             raise Refused(Reason.NO_LINK, _link_text(source_register, target_register))
         if (here.kind, here.decimals) != (there.kind, there.decimals):
             raise Refused(Reason.NO_LINK, "the registers count in different units")
@@ -224,7 +224,7 @@ class CrossRule:
             raise Refused(Reason.NO_LINK, "the registers name different issuers")
         if is_mirror(books, asset) or is_mirror(books, target):
             raise Refused(Reason.IS_MIRROR, f"a mirror of {asset[:12].decode('ascii', 'replace')}")
-        require_may_cross(books, place, asset)
+        require_may_cross(books, block, asset)
         back = books.row(Link, link_key(target_register, source_register, instrument))
         came_back = 0 if back is None else back.used
         if link.crossed + amount > U64_MAX or link.used + amount > link.limit + came_back:
@@ -233,12 +233,12 @@ class CrossRule:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, operation.id)
         for kept in (asset, target):
-            permissions.require(books, place, account, operation.code, asset=kept, amount=amount)
+            permissions.require(books, block, account, operation.code, asset=kept, amount=amount)
         code = operation.code
-        move(books, place, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, amount, Cause.DEPARTURE, code))
-        move(books, place, Movement(target, None, FREE_SPOT, account, FREE_SPOT, amount, Cause.ARRIVAL, code))
+        move(books, block, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, amount, Cause.DEPARTURE, code))
+        move(books, block, Movement(target, None, FREE_SPOT, account, FREE_SPOT, amount, Cause.ARRIVAL, code))
         books.put(Link, key, replace(link, crossed=link.crossed + amount))
-        crossing = Crossing(account, asset, target, amount, place.height, place.time_ms)
+        crossing = Crossing(account, asset, target, amount, block.height, block.time_ms)
         books.put(Crossing, operation.id, crossing)
 
 

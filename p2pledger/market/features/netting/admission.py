@@ -73,12 +73,12 @@ _COUNTED: Final = int(AssetFlag.HOLDERS)
 _ORDERED: Final = int(AccountFlag.ORDERED)
 
 
-def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
+def is_nettable(books: Books, block: BlockContext, trade: Trade) -> bool:
     """Return whether only missing units could keep an instruction from settling at this time."""
     if len(trade.legs) > MOST_NETTED_LEGS or has_split_price(books, trade.legs, trade.row.place_of_trade):
         return False
     try:
-        is_guarded = judge_instruction(books, place, trade.row, trade.legs, trade.identifier)
+        is_guarded = judge_instruction(books, block, trade.row, trade.legs, trade.identifier)
     except Refused:
         return False
     if not is_guarded:
@@ -100,8 +100,8 @@ def _is_ordered(books: Books, legs: Sequence[LegRow]) -> bool:
 def gather(cycle: Cycle) -> None:
     """Phase: takes the market's instructions out of the queue. All are validated as of the start of the close."""
     books, until = cycle.books, cycle.row.until_ms.to_bytes(8, "big")
-    judged = replace(cycle.place, time_ms=cycle.row.closing.time_ms)
-    if cycle.place.has(Gate.SHORT_GATHERING):
+    judged = replace(cycle.block, time_ms=cycle.row.closing.time_ms)
+    if cycle.block.has(Gate.SHORT_GATHERING):
         cycle.budget = min(cycle.budget, GATHERING_PIECE)
     for key in [key for key, _ in islice(books.rows(Due, after=cycle.row.cursor), cycle.budget)]:
         if key[:8] > until:
@@ -110,7 +110,7 @@ def gather(cycle: Cycle) -> None:
         if trade is not None and (closed := _closed_register(cycle, trade)):
             books.put(Due, key, None)
             postpone(books, DueItem.of(key), closed)
-        elif trade is not None and not close_out(books, cycle.place, cycle.market, trade):
+        elif trade is not None and not close_out(books, cycle.block, cycle.market, trade):
             _admit(cycle, judged, trade)
         cycle.cost += 1 if trade is None else len(trade.legs)
         if cycle.is_spent:
@@ -121,7 +121,7 @@ def gather(cycle: Cycle) -> None:
 
 def _closed_register(cycle: Cycle, trade: Trade) -> bytes:
     """Return the asset whose closed register makes a trade wait outside the cycle; empty if there is none."""
-    if not cycle.place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    if not cycle.block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return b""
     assets = [leg.asset for leg in trade.legs]
     return converting_among(cycle.books, assets) or closed_before(cycle.books, assets, trade.row.due_ms)
@@ -130,12 +130,12 @@ def _closed_register(cycle: Cycle, trade: Trade) -> bytes:
 def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
     books, row = cycle.books, moved_on(cycle.books, trade.row)
     if judged.time_ms > row.expires_ms:
-        row = renewed(books, cycle.place, cycle.market, trade._replace(row=row))
+        row = renewed(books, cycle.block, cycle.market, trade._replace(row=row))
     if row is not trade.row:
         trade = trade._replace(row=row)
     if is_nettable(books, judged, trade) and (_settles_committed(cycle, trade) or enter(cycle, trade)):
         return
-    if row.due_ms > cycle.place.time_ms:
+    if row.due_ms > cycle.block.time_ms:
         return  # The cycle closes early, and the instruction keeps its time.
     if (stopping := _stopping_members(cycle, judged, trade)) and (sides := novate_in(cycle, trade, stopping)):
         cycle.row = replace(cycle.row, novated=cycle.row.novated + 1)
@@ -145,23 +145,23 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
         return
     books.put(Due, due_key(row.due_ms, DueKind(row.due_kind), trade.identifier), None)
     stored = require_instruction(books, trade.identifier)
-    if (later := renewed(books, cycle.place, cycle.market, trade._replace(row=stored))) != stored:
+    if (later := renewed(books, cycle.block, cycle.market, trade._replace(row=stored))) != stored:
         put_instruction(books, trade.identifier, later)
-    settle_due(books, cycle.place, trade.identifier)
+    settle_due(books, cycle.block, trade.identifier)
 
 
 def novate_in(cycle: Cycle, trade: Trade, failing: Collection[bytes]) -> dict[bytes, Trade]:
     """Novate a trade of a cycle to the central counterparty at today's prices. Return each account's side, or {}."""
-    books, place, market = cycle.books, cycle.place, cycle.market
-    prices = Prices.at(books, place, market)
-    return novate_within_caps(books, place, market, trade, prices, failing, partial(_settle_during_close, cycle))
+    books, block, market = cycle.books, cycle.block, cycle.market
+    prices = Prices.at(books, block, market)
+    return novate_within_caps(books, block, market, trade, prices, failing, partial(_settle_during_close, cycle))
 
 
 def _settle_during_close(cycle: Cycle, side: Trade) -> None:
     """Settle a side gross, or raise Refused. Its charges wait for the pay-out, as its account's net comes first."""
     row = require_instruction(cycle.books, side.identifier)
     cycle.return_surplus(side)
-    settle_instruction(cycle.books, cycle.place, side.identifier, row, 0, pays_added_charges=False)
+    settle_instruction(cycle.books, cycle.block, side.identifier, row, 0, pays_added_charges=False)
     cycle.defer_charges(side.identifier, row.added_charges)
 
 
@@ -175,7 +175,7 @@ def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
         return False
     mark = books.savepoint()
     try:
-        settle_instruction(books, cycle.place, identifier, row, 0)
+        settle_instruction(books, cycle.block, identifier, row, 0)
     except Refused:
         books.roll_back_to(mark)
         return False
@@ -202,15 +202,15 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     """Move an instruction from the queue into the cycle. If a limit forbids that, change nothing and return False."""
     books, (identifier, row, _), legs = cycle.books, trade, trade.principal
     # A mark copies the journal, which in a forecast holds the whole cycle.
-    is_reversible = not is_forecast and cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE)
+    is_reversible = not is_forecast and cycle.block.has(Gate.COMMITTED_THROUGH_CYCLE)
     mark = books.savepoint() if is_reversible and committed_to(books, identifier, row) else None
-    if not _promise(books, cycle.place, trade):
+    if not _promise(books, cycle.block, trade):
         return False
     if not cycle.add(legs):
         withdraw_promises(books, legs)
         return False
     if mark is None:
-        draw_commitments(books, cycle.place, identifier, row, 0)
+        draw_commitments(books, cycle.block, identifier, row, 0)
     elif not cycle.pay_in_committed(identifier, row):
         books.roll_back_to(mark)
         return False
@@ -223,7 +223,7 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     return True
 
 
-def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
+def _promise(books: Books, block: BlockContext, trade: Trade) -> bool:
     """Count a trade's receipts towards the holder limits, and return whether they fit.
 
     Its deliveries are not deducted, because the trade may yet be removed from the cycle.
@@ -240,7 +240,7 @@ def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
                 # The deliverer may stay a holder through other trades, so an account that holds nothing stands in for
                 # it.
                 receipt = leg.asset, holder, leg.amount, b"\xff" * 32
-                holders.judge(books, place, *receipt, is_outturn=leg.asset in outturns, is_unbacked=True)
+                holders.judge(books, block, *receipt, is_outturn=leg.asset in outturns, is_unbacked=True)
             except Refused:
                 withdraw_promises(books, legs[:index])
                 return False
@@ -267,7 +267,7 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
 
 def may_use_credit(cycle: Cycle, trade: Trade) -> bool:
     """Return whether a trade's cash can be added to the open cycle."""
-    return has_room(cycle, trade) and is_nettable(cycle.books, cycle.place, trade)
+    return has_room(cycle, trade) and is_nettable(cycle.books, cycle.block, trade)
 
 
 def has_room(cycle: Cycle, trade: Trade) -> bool:
@@ -277,12 +277,12 @@ def has_room(cycle: Cycle, trade: Trade) -> bool:
 
 def deliver_on_credit(cycle: Cycle, trade: Trade) -> Refused | None:
     """Settle a trade that may use credit. On failure, change nothing and return the refusal."""
-    books, place, market, (identifier, row, legs) = cycle.books, cycle.place, cycle.market, trade
+    books, block, market, (identifier, row, legs) = cycle.books, cycle.block, cycle.market, trade
     cash = [leg for leg in trade.principal if leg.asset == market.money]
     mark = books.savepoint()
     try:
-        draw_commitments(books, place, identifier, row, 0)
-        _deliver(books, place, trade, market.money)
+        draw_commitments(books, block, identifier, row, 0)
+        _deliver(books, block, trade, market.money)
         if not cycle.add(cash):
             raise Refused(Reason.OVERFLOW)
     except Refused as refusal:
@@ -292,10 +292,10 @@ def deliver_on_credit(cycle: Cycle, trade: Trade) -> Refused | None:
     cycle.put_entry(rank_of(identifier, row), Entry(tuple(cash)))
     cycle.row = replace(cycle.row, entered=cycle.row.entered + 1)
     if not cycle.row.due_ms:
-        cycle.set_due(next_cycle_ms(books, require_calendar(books, market.name), 0, place.time_ms))
+        cycle.set_due(next_cycle_ms(books, require_calendar(books, market.name), 0, block.time_ms))
     cycle.save()
-    locked = as_locked(books, row, place.as_of_ms, Moment(place.height, place.time_ms))
-    mark_final(books, place, identifier, locked, legs)
+    locked = as_locked(books, row, block.as_of_ms, Moment(block.height, block.time_ms))
+    mark_final(books, block, identifier, locked, legs)
     cycle.defer_charges(identifier, trade.charges)
     return None
 
@@ -305,8 +305,8 @@ def try_delivery(cycle: Cycle, trade: Trade) -> Refused | None:
     books = cycle.books
     mark = books.savepoint()
     try:
-        draw_commitments(books, cycle.place, trade.identifier, trade.row, 0)
-        _deliver(books, cycle.place, trade, cycle.market.money)
+        draw_commitments(books, cycle.block, trade.identifier, trade.row, 0)
+        _deliver(books, cycle.block, trade, cycle.market.money)
     except Refused as refusal:
         refusal.__context__ = None  # As in ``attempt_gross``.
         return refusal.with_traceback(None)
@@ -325,15 +325,15 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
         member = member_of(books, market, account)
         if member is None or member.is_in_default or (amount < 0 and debit > member.cap):
             return False
-        if amount < 0 < debit and order_on_cover(books, cycle.place, market, account):
+        if amount < 0 < debit and order_on_cover(books, cycle.block, market, account):
             return False
         needs_prices = amount < 0 and debit > amount_in(books, market.money, account, market.cover_spot)
-        if needs_prices and debit > Prices.at(books, cycle.place, market).cover_value(account):
+        if needs_prices and debit > Prices.at(books, cycle.block, market).cover_value(account):
             return False
     return True
 
 
-def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> None:
+def _deliver(books: Books, block: BlockContext, trade: Trade, money: bytes) -> None:
     """Deliver all principal legs of a trade that are not in the market's money.
 
     The units pass through the bucket SETTLING under the instruction's identifier, so that account statements can name
@@ -345,7 +345,7 @@ def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> N
             continue
         route, is_outturn = (leg.giver, spot, leg.taker, FREE_SPOT), leg.asset in outturns
         try:
-            move(books, place, Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, spot, leg.amount, Cause.OWNER, 0))
-            move(books, place, Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=is_outturn))
+            move(books, block, Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, spot, leg.amount, Cause.OWNER, 0))
+            move(books, block, Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=is_outturn))
         except Refused as refusal:
             raise LegRefused(refusal, number, require_asset(books, leg.asset).kind) from None

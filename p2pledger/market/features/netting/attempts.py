@@ -8,11 +8,11 @@ from p2pledger.market.features.netting.closing import settle_or_net
 from p2pledger.market.features.settlement.queue.attempts import retry_queued, settle_in_turn
 
 
-def attempt_due(books: Books, place: BlockContext, reference: bytes) -> int:
+def attempt_due(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: an instruction's first attempt, or its review."""
-    return settle_in_turn(settle_or_net, books, place, reference)
+    return settle_in_turn(settle_or_net, books, block, reference)
 
 
-def attempt_queued(books: Books, place: BlockContext, reference: bytes) -> int:
+def attempt_queued(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: the attempt of a trade whose turn in the queue has come."""
-    return retry_queued(settle_or_net, books, place, reference)
+    return retry_queued(settle_or_net, books, block, reference)

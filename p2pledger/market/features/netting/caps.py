@@ -23,19 +23,19 @@ from p2pledger.primitives.names import AssetKind
 
 
 def attempt_with_credit(
-    market: MarketRow, books: Books, place: BlockContext, identifier: bytes, row: InstructionRow
+    market: MarketRow, books: Books, block: BlockContext, identifier: bytes, row: InstructionRow
 ) -> Refused | None:
     """Try to settle a trade gross, or else against the caps. On failure, write nothing and return its real obstacle.
 
     A payer with room needs no free money. If its trade fails, the delivery is at fault.
     """
-    refusal = attempt_gross(books, place, identifier, row)
+    refusal = attempt_gross(books, block, identifier, row)
     if refusal is None or (number := short_leg_of(refusal)) is None:
         return refusal
     trade = Trade(identifier, row, legs_of(books, identifier))
     if trade.legs[number].asset != market.money:
         return refusal
-    cycle, rule = Cycle(books, place, market), ""
+    cycle, rule = Cycle(books, block, market), ""
     if may_use_credit(cycle, trade):
         return deliver_on_credit(cycle, trade)
     if not has_room(cycle, trade):
@@ -45,7 +45,7 @@ def attempt_with_credit(
     return CapRefused(Refused(refusal.reason, rule), number, AssetKind.MONEY)
 
 
-def requeue_capped_page(books: Books, place: BlockContext, reference: bytes) -> int:
+def requeue_capped_page(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: requeues those of a page of trades that now have room. The cost is their legs.
 
     With a cut-off as its reference, it makes a pending pass urgent. So room from the day's last block still counts.
@@ -53,15 +53,15 @@ def requeue_capped_page(books: Books, place: BlockContext, reference: bytes) -> 
     if (under_way := pass_of(books, DueKind.REQUEUE_CAPPED)) is None:
         return 1
     if any(reference):
-        request_urgent_pass(books, place, DueKind.REQUEUE_CAPPED, int.from_bytes(reference))
+        request_urgent_pass(books, block, DueKind.REQUEUE_CAPPED, int.from_bytes(reference))
         return 1
 
     def visit(_: bytes, entry: WaitForRoom) -> int:
         row = require_instruction(books, entry.instruction)
-        now = as_of_pass(books, place, row.calendar, under_way)
+        now = as_of_pass(books, block, row.calendar, under_way)
         trade, market = Trade(entry.instruction, row, legs_of(books, entry.instruction)), market_of(books, row.calendar)
         if market is not None and has_room(Cycle(books, now, market), trade):
             enqueue(books, now, entry.instruction, row)
         return row.leg_count
 
-    return advance_pass(books, place, DueKind.REQUEUE_CAPPED, WaitForRoom, visit)
+    return advance_pass(books, block, DueKind.REQUEUE_CAPPED, WaitForRoom, visit)

@@ -76,15 +76,15 @@ _MAX_POSTPONED: Final = 128
 """The limit on postponed tasks that a close-out searches for its member's trades. If there are more, it waits."""
 
 
-def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
+def settle_or_net(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: settles or nets a due instruction, as its market requires. A locked one settles gross."""
     row = books.row(InstructionRow, reference)
     market = None if row is None or row.is_locked or not row.is_open else market_of(books, row.calendar)
     if row is None or market is None:
-        return settle_due(books, place, reference)
-    if is_postponed(books, place, reference, row):
+        return settle_due(books, block, reference)
+    if is_postponed(books, block, reference, row):
         return 1
-    cycle = Cycle(books, place, market)
+    cycle = Cycle(books, block, market)
     if cycle.is_closing or market.mode is NettingMode.BOTH:
         # The instruction keeps its place in the queue, and the cycle's work runs in that place.
         schedule(books, row.due_ms, DueKind(row.due_kind), reference)
@@ -93,27 +93,27 @@ def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
         return _advance(cycle)
     if market.mode is NettingMode.CASH:
         trade = Trade(reference, moved_on(books, row), legs_of(books, reference))
-        cycle.place = as_of_cut_off(books, place, market.name, row.due_ms)
-        if close_out(books, place, market, trade) or settle_against_cap(cycle, trade):
+        cycle.block = as_of_cut_off(books, block, market.name, row.due_ms)
+        if close_out(books, block, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
-        if place.has(Gate.RECORDED_OBSTACLES):
-            return settle_due(books, place, reference, partial(attempt_with_credit, market))
-    return settle_due(books, place, reference)
+        if block.has(Gate.RECORDED_OBSTACLES):
+            return settle_due(books, block, reference, partial(attempt_with_credit, market))
+    return settle_due(books, block, reference)
 
 
-def close_cycle(books: Books, place: BlockContext, reference: bytes) -> int:
+def close_cycle(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: one step of closing a market's cycle."""
     market = books.row(MarketRow, market_key_of(reference))
     assert market is not None, "the state is broken: a cycle has no market"
-    cycle = Cycle(books, place, market)
+    cycle = Cycle(books, block, market)
     if not cycle.is_closing:
         calendar = require_calendar(books, market.name)
-        if not calendar.is_business_day(calendar.day_of(place.time_ms)) or cycle.is_held():
-            cycle.set_due(next_cycle_ms(books, calendar, 0, place.time_ms + 1))
+        if not calendar.is_business_day(calendar.day_of(block.time_ms)) or cycle.is_held():
+            cycle.set_due(next_cycle_ms(books, calendar, 0, block.time_ms + 1))
             cycle.save()
             return 1
-        if (funded_ms := _funding_end_ms(cycle)) > place.time_ms:
-            note_delay(books, place, market.name, cycle.row.due_ms)
+        if (funded_ms := _funding_end_ms(cycle)) > block.time_ms:
+            note_delay(books, block, market.name, cycle.row.due_ms)
             cycle.set_due(funded_ms)
             cycle.save()
             return 1
@@ -123,35 +123,35 @@ def close_cycle(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def _funding_end_ms(cycle: Cycle) -> int:
     """Return until when debtors may fund a cycle after a market-wide stop: for an hour, but not past the cut-off."""
-    books, place = cycle.books, cycle.place
+    books, block = cycle.books, cycle.block
     stop = books.row(MarketStop, STOP_KEY)
-    if stop is None or not stopped_ms(books, place, cycle.row.due_ms):
+    if stop is None or not stopped_ms(books, block, cycle.row.due_ms):
         return 0
     calendar = require_calendar(books, cycle.market.name)
-    end_ms, cut_off_ms = stop.resumed_ms + CURE_MS, calendar.cut_off_ms(calendar.day_of(place.time_ms))
+    end_ms, cut_off_ms = stop.resumed_ms + CURE_MS, calendar.cut_off_ms(calendar.day_of(block.time_ms))
     return end_ms if stop.resumed_ms > cut_off_ms else min(end_ms, cut_off_ms - MIN_PAUSE_MS)
 
 
-def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int:
+def close_out_member(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: one step of a default. A cycle that is closing, or has the member's cash, closes first."""
     default = require_default(books, reference)
     market = market_of(books, default.market)
     assert market is not None, "the state is broken: a default has no market"
     # The queue lacks the trades that are postponed.
-    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    if not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         if conversions(books):
-            schedule(books, place.time_ms + 1_000, DueKind.DEFAULT, reference)
+            schedule(books, block.time_ms + 1_000, DueKind.DEFAULT, reference)
             return 1
     elif _may_have_postponed_trades(books, market, default.account):
-        schedule(books, place.time_ms + _RETRY_MS, DueKind.DEFAULT, reference)
+        schedule(books, block.time_ms + _RETRY_MS, DueKind.DEFAULT, reference)
         return 1
-    cycle = Cycle(books, place, market)
+    cycle = Cycle(books, block, market)
     if not cycle.is_closing and cycle.net(market.money + default.account).net:
         if cycle.is_held():
-            schedule(books, max(cycle.row.due_ms, place.time_ms + 1), DueKind.DEFAULT, reference)
+            schedule(books, max(cycle.row.due_ms, block.time_ms + 1), DueKind.DEFAULT, reference)
             return 1
-        begin_closing(cycle, place.time_ms)
-    cost = _advance(cycle) if cycle.is_closing else advance_default(books, place, market, reference)
+        begin_closing(cycle, block.time_ms)
+    cost = _advance(cycle) if cycle.is_closing else advance_default(books, block, market, reference)
     if require_default(books, reference).ended == NEVER:
         schedule(books, default.declared.time_ms, DueKind.DEFAULT, reference)
     return cost
@@ -165,11 +165,11 @@ def _may_have_postponed_trades(books: Books, market: MarketRow, account: bytes) 
 
 def begin_closing(cycle: Cycle, due_ms: int) -> None:
     """Begin to close an open cycle whose instructions are due at this time. The caller saves the cycle."""
-    place, due_ms = cycle.place, min(due_ms, U64_MAX)
+    block, due_ms = cycle.block, min(due_ms, U64_MAX)
     if cycle.market.mode is NettingMode.BOTH:
-        place = as_of_cut_off(cycle.books, place, cycle.market.name, due_ms)
-    cycle.row = replace(cycle.row, closing=Moment(place.height, place.as_of_ms), until_ms=max(due_ms, place.as_of_ms))
-    cycle.set_due(max(1, min(due_ms, place.time_ms)))
+        block = as_of_cut_off(cycle.books, block, cycle.market.name, due_ms)
+    cycle.row = replace(cycle.row, closing=Moment(block.height, block.as_of_ms), until_ms=max(due_ms, block.as_of_ms))
+    cycle.set_due(max(1, min(due_ms, block.time_ms)))
     if cycle.market.mode is NettingMode.BOTH:
         cycle.row = replace(cycle.row, phase=Phase.GATHERING, cursor=due_ms.to_bytes(8, "big") + bytes(33))
     else:
@@ -199,7 +199,7 @@ def _pay_in(cycle: Cycle) -> None:
 
 def _cover(cycle: Cycle) -> None:
     """Share one debtor's shortfall among all creditors pro rata, and pay them from its cover."""
-    books, place, market, position = cycle.books, cycle.place, cycle.market, cycle.first_short()
+    books, block, market, position = cycle.books, cycle.block, cycle.market, cycle.first_short()
     if position is None:
         cycle.begin(Phase.PAYING_OUT)
         return
@@ -216,10 +216,10 @@ def _cover(cycle: Cycle) -> None:
         net = cycle.net(market.money + creditor)
         cycle.put_net(market.money + creditor, replace(net, covered=net.covered + part))
         add_debt(books, market, debtor, creditor, part)
-    cycle.cost += len(credits) + share_cover(books, place, market, debtor, claims, Prices.at(books, place, market))
-    if place.has(Gate.CLEARING_DEBTS_STAY):
+    cycle.cost += len(credits) + share_cover(books, block, market, debtor, claims, Prices.at(books, block, market))
+    if block.has(Gate.CLEARING_DEBTS_STAY):
         for creditor, balance in before.items():
-            carry(books, place, market, debtor, creditor, debt_of(books, market, debtor, creditor).balance - balance)
+            carry(books, block, market, debtor, creditor, debt_of(books, market, debtor, creditor).balance - balance)
 
 
 def _pay_out(cycle: Cycle) -> None:
@@ -240,7 +240,7 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
     The debtors and the creditors are each read in key order. Nets add up to zero in each asset, so both lists finish an
     asset at the same time.
     """
-    books, place, prefix = cycle.books, cycle.place, Net.prefix(cycle.id, asset)
+    books, block, prefix = cycle.books, cycle.block, Net.prefix(cycle.id, asset)
     payees = books.rows(Net, prefix, payee or None)
     target, credit = b"", Net()
     for key, debit in books.rows(Net, prefix, payer or None):
@@ -256,7 +256,7 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
             amount = min(debit.outstanding, credit.outstanding)
             move(
                 books,
-                place,
+                block,
                 Movement(
                     moved, account, cycle.spot, target[37:69], FREE_SPOT, amount, Cause.SETTLEMENT, 0, cycle.purpose
                 ),
@@ -268,7 +268,7 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
         if debit.paid_in:  # It was paid in for instructions that were removed later.
             move(
                 books,
-                place,
+                block,
                 Movement(moved, account, cycle.spot, account, FREE_SPOT, debit.paid_in, Cause.RETURN, 0, cycle.purpose),
             )
             books.put(Net, key, replace(debit, paid_in=0))
@@ -278,18 +278,18 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
         yield payer, payee
 
 
-def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
+def pay_out_before_record_days(books: Books, block: BlockContext) -> None:
     """Complete the pay-out of each asset whose record date ends with this block, so no register shows half a cycle.
 
     ``finish_pay_outs`` replaces it from rules version 5 on.
     """
     assets: list[bytes] = []
     for key, _ in books.rows(RecordDay):
-        if int.from_bytes(key[1:9], "big") > place.time_ms:
+        if int.from_bytes(key[1:9], "big") > block.time_ms:
             break
         assets.append(require_action(books, key[9:41]).terms.asset)
     for _, market in list(books.rows(MarketRow)) if assets else ():
-        cycle = Cycle(books, place, market)
+        cycle = Cycle(books, block, market)
         if cycle.row.phase >= Phase.PAYING_OUT:
             for asset in dict.fromkeys(assets):
                 list(_payments(cycle, asset, b"", b""))
@@ -297,10 +297,10 @@ def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
             cycle.save()
 
 
-def finish_pay_outs(books: Books, place: BlockContext, budget: int) -> bool:
+def finish_pay_outs(books: Books, block: BlockContext, budget: int) -> bool:
     """Advance the cycles that are paying out, because a record date has passed. Return whether all have paid out."""
     for _, market in list(books.rows(MarketRow)):
-        cycle = Cycle(books, place, market)
+        cycle = Cycle(books, block, market)
         if cycle.row.phase >= Phase.PAYING_OUT:
             cycle.row = replace(cycle.row, is_before_record=True)
             cycle.save()
@@ -317,7 +317,7 @@ def _collect_charges(cycle: Cycle) -> None:
     for key, row in list(islice(cycle.deferred_charges(), cycle.budget)):
         account, identifier = key[17:49], key[49:]
         cycle.books.put(DeferredCharges, key, None)
-        pay_or_owe_charges(cycle.books, cycle.place, identifier, [x for x in row.charges if x.giver == account])
+        pay_or_owe_charges(cycle.books, cycle.block, identifier, [x for x in row.charges if x.giver == account])
         cycle.cost += len(row.charges)
         if cycle.is_spent:
             return
@@ -328,8 +328,8 @@ def _confirm(cycle: Cycle) -> None:
     if cycle.market.mode is NettingMode.CASH:
         _collect_charges(cycle)
         return
-    books, place, irrevocable = cycle.books, cycle.place, cycle.row.irrevocable
-    settled = replace(place, time_ms=irrevocable.time_ms) if cycle.row.is_before_record else place
+    books, block, irrevocable = cycle.books, cycle.block, cycle.row.irrevocable
+    settled = replace(block, time_ms=irrevocable.time_ms) if cycle.row.is_before_record else block
     # A piece has only settled instructions or only removed ones, so that the core can do the first kind.
     entries = islice(books.rows(Entry, Entry.prefix(cycle.id), cycle.row.cursor or None), cycle.budget)
     page = next((list(run) for _, run in groupby(entries, lambda found: found[1].is_removed)), [])
@@ -342,26 +342,26 @@ def _confirm(cycle: Cycle) -> None:
         cycle.index(key[21:61], entry, False)
         withdraw_promises(books, entry.legs)
         if entry.is_removed:
-            row = replace(renewed(books, place, cycle.market, Trade(identifier, row, legs)), due_kind=0, due_ms=0)
-            note_delay(books, place, row.calendar, cycle.row.due_ms)
-            attempted = as_of_cut_off(books, place, row.calendar, cycle.row.closing.time_ms)
+            row = replace(renewed(books, block, cycle.market, Trade(identifier, row, legs)), due_kind=0, due_ms=0)
+            note_delay(books, block, row.calendar, cycle.row.due_ms)
+            attempted = as_of_cut_off(books, block, row.calendar, cycle.row.closing.time_ms)
             cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry, legs))
-            if place.has(Gate.RECORDED_OBSTACLES):
+            if block.has(Gate.RECORDED_OBSTACLES):
                 _retry_if_funded(books, attempted, identifier, entry.legs[entry.short_leg])
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_final(books, settled, identifier, locked, legs)
-            pay_or_owe_charges(books, place, identifier, Trade(identifier, row, legs).charges)
+            pay_or_owe_charges(books, block, identifier, Trade(identifier, row, legs).charges)
         cycle.cost += len(entry.legs) + len(charges_of(legs)) + len(row.added_charges)
         if cycle.is_spent:
             break
     cycle.row = replace(cycle.row, cursor=key)
 
 
-def _retry_if_funded(books: Books, place: BlockContext, identifier: bytes, short: LegRow) -> None:
+def _retry_if_funded(books: Books, block: BlockContext, identifier: bytes, short: LegRow) -> None:
     """Have a removed trade tried gross if the leg that it lacked is covered now. No further credit would wake it."""
     if books.holding(short.asset, short.giver).free >= short.amount:
-        requeue(books, replace(place, time_ms=place.as_of_ms), identifier)
+        requeue(books, replace(block, time_ms=block.as_of_ms), identifier)
 
 
 def _refusal(cycle: Cycle, entry: Entry, legs: Sequence[LegRow]) -> CycleRefused:
@@ -376,7 +376,7 @@ def _refusal(cycle: Cycle, entry: Entry, legs: Sequence[LegRow]) -> CycleRefused
         trial = Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, cycle.spot, leg.amount, Cause.OWNER, 0)
         mark = books.savepoint()
         try:
-            move(books, cycle.place, trial)
+            move(books, cycle.block, trial)
         except Refused as objection:
             refusal = objection
         books.roll_back_to(mark)
@@ -386,12 +386,12 @@ def _refusal(cycle: Cycle, entry: Entry, legs: Sequence[LegRow]) -> CycleRefused
 
 def _end(cycle: Cycle) -> None:
     """Close the cycle, and open the next one."""
-    books, place, market = cycle.books, cycle.place, replace(cycle.market, cycle=cycle.market.cycle + 1)
+    books, block, market = cycle.books, cycle.block, replace(cycle.market, cycle=cycle.market.cycle + 1)
     cycle.begin(Phase.CLOSED)
     cycle.set_due(0)
-    cycle.row = replace(cycle.row, closed=Moment(place.height, place.time_ms))
+    cycle.row = replace(cycle.row, closed=Moment(block.height, block.time_ms))
     books.put(MarketRow, MarketRow.key(market.id), market)
-    books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(place.time_ms))
+    books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(block.time_ms))
 
 
 _PHASES: Final[Mapping[Phase, Callable[[Cycle], None]]] = MappingProxyType(

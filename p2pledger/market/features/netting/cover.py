@@ -123,7 +123,7 @@ def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[byte
     return [(asset, units, haircut) for asset, haircut in listed if (units := amount_in(books, asset, account, spot))]
 
 
-def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> tuple[int, bytes] | None:
+def order_on_cover(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> tuple[int, bytes] | None:
     """Return (height, identifier) of the oldest regulatory order that waits for units of an account's cover.
 
     Claims on the cover that are older than this order rank before it. Newer claims do not: otherwise a member could
@@ -133,8 +133,8 @@ def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account
         return None
     spot, found = market.cover_spot, []
     for asset, _, _ in cover_of(books, market, account):
-        found += [held.order for held in holds_on(books, place, asset, account, spot)]
-        for identifier, _, _, over in attachments_of(books, place, account, asset):
+        found += [held.order for held in holds_on(books, block, asset, account, spot)]
+        for identifier, _, _, over in attachments_of(books, block, account, asset):
             found += [identifier for each in over.attached if each.spot == spot]
     return min(((row.entered_height, each) for each in found if (row := books.row(OrderRow, each))), default=None)
 
@@ -151,9 +151,9 @@ class Prices:
         self.counts_income = Gate.CLOSE_OUT_VALUES.applies(rules_version)
 
     @classmethod
-    def at(cls, books: Books, place: BlockContext, market: MarketRow) -> Prices:
+    def at(cls, books: Books, block: BlockContext, market: MarketRow) -> Prices:
         """Return the prices at a block's time, under its rules."""
-        return cls(books, market, place.time_ms, place.rules_version)
+        return cls(books, market, block.time_ms, block.rules_version)
 
     def _valuation_of(self, published: Published, asset: bytes) -> Valuation:
         books, market = self._books, self._market
@@ -232,7 +232,7 @@ class Prices:
 
 
 def share_cover(
-    books: Books, place: BlockContext, market: MarketRow, debtor: bytes, claims: Mapping[bytes, int], prices: Prices
+    books: Books, block: BlockContext, market: MarketRow, debtor: bytes, claims: Mapping[bytes, int], prices: Prices
 ) -> int:
     """Pay claims from cover, asset by asset, pro rata if the cover is insufficient. Return the cost.
 
@@ -240,7 +240,7 @@ def share_cover(
     """
     left, cost = dict(claims), len(claims)
     for asset, units, _ in cover_of(books, market, debtor):
-        price = prices.unit_value(asset, Entitlement(place.time_ms))
+        price = prices.unit_value(asset, Entitlement(block.time_ms))
         if not price:
             continue
         creditors = list(left)
@@ -251,11 +251,11 @@ def share_cover(
                 if not part:
                     continue
                 cost += 1
-                if not _may_hold(books, place, market, asset, debtor, creditor, part):
+                if not _may_hold(books, block, market, asset, debtor, creditor, part):
                     barred.add(creditor)
                     continue
                 passed = Movement(asset, debtor, market.cover_spot, creditor, FREE_SPOT, part, Cause.SETTLEMENT, 0)
-                move(books, place, passed)
+                move(books, block, passed)
                 worth = min(left[creditor], int(part * price))
                 left[creditor] -= worth
                 add_debt(books, market, debtor, creditor, 0, worth)
@@ -267,26 +267,26 @@ def share_cover(
 
 
 def _may_hold(
-    books: Books, place: BlockContext, market: MarketRow, asset: bytes, debtor: bytes, creditor: bytes, units: int
+    books: Books, block: BlockContext, market: MarketRow, asset: bytes, debtor: bytes, creditor: bytes, units: int
 ) -> bool:
-    if place.has(Gate.COVER_OBEYS_HOLDER_RULES):
+    if block.has(Gate.COVER_OBEYS_HOLDER_RULES):
         giver, holder = beneficial_owner_of(books, debtor), beneficial_owner_of(books, creditor)
         is_outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset)) is not None
         try:
-            holders.judge(books, place, asset, holder, units, giver, is_outturn=is_outturn)
+            holders.judge(books, block, asset, holder, units, giver, is_outturn=is_outturn)
         except Refused:
             return False
     return True
 
 
 def end_membership(
-    books: Books, place: BlockContext, market: MarketRow, account: bytes, operation: int, *, keeps_cover: bool = False
+    books: Books, block: BlockContext, market: MarketRow, account: bytes, operation: int, *, keeps_cover: bool = False
 ) -> None:
     """Remove a member from a market, and return the rest of its cover to it unless ``keeps_cover`` is set."""
     for asset, units, _ in [] if keeps_cover else cover_of(books, market, account):
         move(
             books,
-            place,
+            block,
             Movement(asset, account, market.cover_spot, account, FREE_SPOT, units, Cause.RETURN, operation),
         )
     books.put(Member, Member.key(market.id, account), None)

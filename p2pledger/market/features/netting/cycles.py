@@ -235,7 +235,7 @@ def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
     return effect
 
 
-def available(books: Books, place: BlockContext, position: bytes, cause: Cause = Cause.OWNER) -> int:
+def available(books: Books, block: BlockContext, position: bytes, cause: Cause = Cause.OWNER) -> int:
     """Return the units that a position can pay in: free units, less those of customers, regulatory orders and
     creditors.
     """
@@ -244,10 +244,10 @@ def available(books: Books, place: BlockContext, position: bytes, cause: Cause =
     if not free or (flags & STOPPED and cause is Cause.OWNER):
         return 0
     if flags or require_account(books, account).flags:
-        held = sum(each.amount for each in holds_on(books, place, asset, account, FREE_SPOT) if each.stay)
+        held = sum(each.amount for each in holds_on(books, block, asset, account, FREE_SPOT) if each.stay)
         free -= max(held, allocated(books, account, asset))
         if cause is Cause.OWNER:
-            free = max(min(free, 0), free - reserved_for_debts(books, place, account, asset))
+            free = max(min(free, 0), free - reserved_for_debts(books, block, account, asset))
     return free
 
 
@@ -257,8 +257,8 @@ class Cycle:
     Only ``row`` needs ``save``; all other writes are immediate.
     """
 
-    def __init__(self, books: Books, place: BlockContext, market: MarketRow) -> None:
-        self.books, self.place, self.market = books, place, market
+    def __init__(self, books: Books, block: BlockContext, market: MarketRow) -> None:
+        self.books, self.block, self.market = books, block, market
         self.id, self.spot = cycle_id(market, market.cycle), market.pay_in_spot
         self.purpose = Purpose(market)
         row = books.row(CycleRow, CycleRow.key(self.id))
@@ -284,7 +284,7 @@ class Cycle:
     def begin(self, phase: Phase) -> None:
         self.row = replace(self.row, phase=phase, cursor=b"", payee=b"")
         if phase is Phase.PAYING_OUT:
-            self.row = replace(self.row, irrevocable=Moment(self.place.height, self.place.time_ms))
+            self.row = replace(self.row, irrevocable=Moment(self.block.height, self.block.time_ms))
 
     def set_due(self, time_ms: int) -> None:
         """Reschedule the cycle's task for this time; 0 removes it from the queue."""
@@ -324,7 +324,7 @@ class Cycle:
     def room(self, position: bytes) -> int:
         """Return how many more units a position could deliver in this cycle."""
         row = self.net(position)
-        return row.net + row.paid_in + available(self.books, self.place, position, self._cause)
+        return row.net + row.paid_in + available(self.books, self.block, position, self._cause)
 
     def pay_in(self, position: bytes, row: Net | None = None) -> bool:
         """Reserve a position's net debit, as far as its balance allows. Return whether all of it is paid in."""
@@ -332,12 +332,12 @@ class Cycle:
         missing = -row.net - row.paid_in
         if missing <= 0:
             return True
-        amount = min(missing, available(self.books, self.place, position, self._cause))
+        amount = min(missing, available(self.books, self.block, position, self._cause))
         if amount:
             asset, account = position[:16], position[16:]
             movement = Movement(asset, account, FREE_SPOT, account, self.spot, amount, self._cause, 0, self.purpose)
             try:
-                move(self.books, self.place, movement)
+                move(self.books, self.block, movement)
             except Refused:
                 return False
             self.put_net(position, replace(row, paid_in=row.paid_in + amount))
@@ -348,12 +348,12 @@ class Cycle:
 
         If it returns False, the caller must roll back.
         """
-        for position, amount in draw_for_cycle(self.books, self.place, identifier, row).items():
+        for position, amount in draw_for_cycle(self.books, self.block, identifier, row).items():
             asset, account, net = position[:16], position[16:], self.net(position)
             try:
                 move(
                     self.books,
-                    self.place,
+                    self.block,
                     Movement(asset, account, FREE_SPOT, account, self.spot, amount, Cause.OWNER, 0, self.purpose),
                 )
             except Refused:
@@ -369,13 +369,13 @@ class Cycle:
             asset, account, net = position[:16], position[16:], self.net(position)
             move(
                 self.books,
-                self.place,
+                self.block,
                 Movement(asset, account, self.spot, account, FREE_SPOT, amount, Cause.RETURN, 0, self.purpose),
             )
             self.put_net(position, replace(net, paid_in=net.paid_in - amount, recommitted=net.recommitted + amount))
             self.set_short(position, True)
         if drawn:
-            recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))
+            recommit(self.books, self.block, identifier, require_instruction(self.books, identifier))
 
     def return_surplus(self, trade: Trade) -> None:
         """Return what was paid in for a trade that has left the nets. Units that may be committed to others stay."""
@@ -385,7 +385,7 @@ class Cycle:
             kept = net.gives - net.removed_gives if has_commitments else max(0, -net.net)
             if (amount := min(leg.amount, net.paid_in - kept)) > 0:
                 route = account, self.spot, account, FREE_SPOT
-                move(self.books, self.place, Movement(asset, *route, amount, Cause.RETURN, 0, self.purpose))
+                move(self.books, self.block, Movement(asset, *route, amount, Cause.RETURN, 0, self.purpose))
                 self.put_net(asset + account, replace(net, paid_in=net.paid_in - amount))
 
     def is_held(self) -> bool:
@@ -398,7 +398,7 @@ class Cycle:
         if holds_locked_trades(books, money):
             return True
         is_quarantined = require_asset(books, money).flags & AssetFlag.QUARANTINED
-        if not is_quarantined or not self.place.has(Gate.QUARANTINE_SPARES_COVER):
+        if not is_quarantined or not self.block.has(Gate.QUARANTINE_SPARES_COVER):
             return False
         short = (key[37:69] for key, _ in books.rows(Net, self._nets) if self.room(key[21:69]) < 0)
         return any(not has_defaulted(books, self.market, account) for account in short)

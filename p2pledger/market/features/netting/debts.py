@@ -48,15 +48,15 @@ def has_unpaid_claims(books: Books, market: MarketRow, member: bytes) -> bool:
     return any(debt.carried and open_claim(books, market, member, key[49:]) for key, debt in debts)
 
 
-def carry(books: Books, place: BlockContext, market: MarketRow, member: bytes, creditor: bytes, amount: int) -> None:
+def carry(books: Books, block: BlockContext, market: MarketRow, member: bytes, creditor: bytes, amount: int) -> None:
     """Turn part of a recorded claim into an obligation. A negative amount is a gain, which the creditor owes."""
     key, debt = Debt.key(market.id, member, creditor), debt_of(books, market, member, creditor)
     if amount > 0:
         books.put(Debt, key, replace(debt, carried=min(debt.carried + amount, U64_MAX)))
-        owe(books, place, member, creditor, market.money, amount, DebtCause.CLEARING, market.cover_spot.reference)
+        owe(books, block, member, creditor, market.money, amount, DebtCause.CLEARING, market.cover_spot.reference)
     elif amount < 0:
         books.put(Debt, key, replace(debt, carried_gain=min(debt.carried_gain - amount, U64_MAX)))
-        owe(books, place, creditor, member, market.money, -amount, DebtCause.CLEARING, default_id(market, member))
+        owe(books, block, creditor, member, market.money, -amount, DebtCause.CLEARING, default_id(market, member))
 
 
 def recall_claims(books: Books, market: MarketRow, member: bytes) -> None:

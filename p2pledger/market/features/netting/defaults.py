@@ -95,12 +95,12 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | No
     return Trade(identifier, row, legs_of(books, identifier))
 
 
-def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> bool:
+def close_out(books: Books, block: BlockContext, market: MarketRow, trade: Trade) -> bool:
     """Close out a trade if a defaulted member delivers in it, and return whether it was closed out."""
     failed = [leg.giver for leg in trade.principal if _is_in_default(books, market, leg.giver)]
     if not failed:
         return False
-    debtor, debts_stay = failed[0], place.has(Gate.CLEARING_DEBTS_STAY)
+    debtor, debts_stay = failed[0], block.has(Gate.CLEARING_DEBTS_STAY)
     if debts_stay:
         # All trades between two failed members are netted in the close-out that runs first.
         failed += [leg.taker for leg in trade.principal if _is_in_default(books, market, leg.taker)]
@@ -113,18 +113,18 @@ def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade
     is_priced = True
     # A trade that was made later gives no claim: the member could hand its cover to a friend.
     if trade.row.entry.height <= default.declared.height:
-        prices = Prices(books, market, default.declared.time_ms, place.rules_version)
-        if sides := novate_within_caps(books, place, market, trade, prices, failed):
+        prices = Prices(books, market, default.declared.time_ms, block.rules_version)
+        if sides := novate_within_caps(books, block, market, trade, prices, failed):
             for side in sides.values():
-                close_out(books, place, market, side)
+                close_out(books, block, market, side)
             return True
         if debts_stay and account_facing(market, trade.legs) == debtor:
             if (cost := replacement_cost(books, prices, trade, debtor)) is None:
                 return False  # It stays open until it settles or has a price.
-            if borne := release_side(books, place, market, debtor, trade.identifier, cost):
+            if borne := release_side(books, block, market, debtor, trade.identifier, cost):
                 add_debt(books, market, debtor, market.central_counterparty, -borne)
-        is_priced = _note_claims(books, place, market, trade, default)
-    terminate(books, place, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
+        is_priced = _note_claims(books, block, market, trade, default)
+    terminate(books, block, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
     books.put(DefaultRow, DefaultRow.key(identifier), default)
     return True
@@ -135,9 +135,9 @@ def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
     return member is not None and member.is_in_default
 
 
-def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
+def _note_claims(books: Books, block: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
     """Record the other members' costs of replacing a trade. Return False if a price is missing."""
-    debtor, prices = default.account, Prices(books, market, default.declared.time_ms, place.rules_version)
+    debtor, prices = default.account, Prices(books, market, default.declared.time_ms, block.rules_version)
     if (priced := value_any_legs(books, prices, trade, debtor)) is None:
         return False
     worth: dict[bytes, Fraction] = {}
@@ -146,53 +146,53 @@ def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Tr
         worth[other] = worth.get(other, 0) + units * price
 
     def note(failed: bytes, creditor: bytes, owed: int) -> None:
-        order = order_on_cover(books, place, market, failed)
+        order = order_on_cover(books, block, market, failed)
         add_debt(books, market, failed, creditor, owed, is_secured=order is None or trade.row.entry.height < order[0])
 
     for other, owed in worth.items():
         if other == market.central_counterparty or member_of(books, market, other):
             note(debtor, other, int(owed))
             # Where both have failed, the trade is closed out once and counts for both.
-            if not place.has(Gate.CLEARING_DEBTS_STAY) and _is_in_default(books, market, other):
+            if not block.has(Gate.CLEARING_DEBTS_STAY) and _is_in_default(books, market, other):
                 note(other, debtor, -int(owed))
     return True
 
 
-def advance_default(books: Books, place: BlockContext, market: MarketRow, identifier: bytes) -> int:
+def advance_default(books: Books, block: BlockContext, market: MarketRow, identifier: bytes) -> int:
     """Run one step of a close-out, and return its cost. The last step shares the cover among the creditors."""
     row, budget, cost = require_default(books, identifier), piece_of(books), 0
     keys = [key for key, _ in islice(books.rows(Due, after=row.cursor or None), budget)]
     for key in keys:
         trade = waiting_trade(books, market, key)
         if trade is not None:
-            close_out(books, place, market, trade)
+            close_out(books, block, market, trade)
         cost += 1 if trade is None else len(trade.legs)
         if cost >= budget:
             books.put(DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), cursor=key))
             return cost
-    debts_stay = place.has(Gate.CLEARING_DEBTS_STAY)
+    debts_stay = block.has(Gate.CLEARING_DEBTS_STAY)
     if debts_stay:
         recall_claims(books, market, row.account)
     debts = books.rows(Debt, Debt.prefix(market.id, row.account))
     claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
-    prices = Prices(books, market, row.declared.time_ms, place.rules_version)
-    cost += share_cover(books, place, market, row.account, claims, prices)
-    if place.has(Gate.CLOSE_OUT_VALUES) and not has_sides(books, market, row.account):
-        after, penalty_cost = pay_penalties_from_cover(books, place, market, row.account, prices, row.penalty_cursor)
+    prices = Prices(books, market, row.declared.time_ms, block.rules_version)
+    cost += share_cover(books, block, market, row.account, claims, prices)
+    if block.has(Gate.CLOSE_OUT_VALUES) and not has_sides(books, market, row.account):
+        after, penalty_cost = pay_penalties_from_cover(books, block, market, row.account, prices, row.penalty_cursor)
         books.put(
             DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), penalty_cursor=after)
         )
         cost += penalty_cost
         if after:
             return cost
-    is_owing = debts_stay and _carry_balances(books, place, market, row.account)
-    end_membership(books, place, market, row.account, 0, keeps_cover=is_owing)
-    ended = replace(require_default(books, identifier), ended=Moment(place.height, place.time_ms), cursor=b"")
+    is_owing = debts_stay and _carry_balances(books, block, market, row.account)
+    end_membership(books, block, market, row.account, 0, keeps_cover=is_owing)
+    ended = replace(require_default(books, identifier), ended=Moment(block.height, block.time_ms), cursor=b"")
     books.put(DefaultRow, DefaultRow.key(identifier), ended)
     return cost
 
 
-def _carry_balances(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> bool:
+def _carry_balances(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> bool:
     """Turn the balances of a close-out into obligations. Return whether the rest of the cover still secures a debt."""
     is_owing = has_sides(books, market, account)
     for key, debt in list(books.rows(Debt, Debt.prefix(market.id, account))):
@@ -203,5 +203,5 @@ def _carry_balances(books: Books, place: BlockContext, market: MarketRow, accoun
             add_debt(books, market, other, account, max(0, -debt.balance - debt_of(books, market, other, account).loss))
             books.put(Debt, key, replace(debt, carried_gain=min(debt.carried_gain - debt.balance, U64_MAX)))
         elif debt.balance > 0 or not has_defaulted(books, market, other):
-            carry(books, place, market, account, other, debt.balance)
+            carry(books, block, market, account, other, debt.balance)
     return is_owing

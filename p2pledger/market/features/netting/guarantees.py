@@ -109,13 +109,13 @@ def has_sides(books: Books, market: MarketRow, account: bytes = b"") -> bool:
     return is_surety or any(books.rows(Guarantee, Guarantee.prefix(market.id, account)))
 
 
-def exposure_to(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> int:
+def exposure_to(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> int:
     """Return the central counterparty's exposure to an account, in the market's money."""
     central = market.central_counterparty
     if not central:
         return 0
     unpaid = max(0, debt_of(books, market, account, central).balance) + open_claim(books, market, account, central)
-    if place.has(Gate.CLOSE_OUT_VALUES):
+    if block.has(Gate.CLOSE_OUT_VALUES):
         unpaid += penalties_to_central(books, market, account)
     return guaranteed_cost(books, market, account) + unpaid
 
@@ -138,7 +138,7 @@ def set_cost(books: Books, market: MarketRow, account: bytes, side: bytes, cost:
         _add_to_sum(books, market, before.surety, -before.surety_amount)
 
 
-def release_side(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: bytes, cost: int) -> int:
+def release_side(books: Books, block: BlockContext, market: MarketRow, account: bytes, side: bytes, cost: int) -> int:
     """Release a side that has ended with this replacement cost, and return the part that its surety bears.
 
     The surety owes that part to the central counterparty, and the account owes it to the surety.
@@ -147,19 +147,19 @@ def release_side(books: Books, place: BlockContext, market: MarketRow, account: 
     set_cost(books, market, account, side, None)
     if row is None or not row.surety:
         return 0
-    prices = Prices.at(books, place, market)
+    prices = Prices.at(books, block, market)
     if borne := max(0, min(row.surety_amount, cost)):
-        _claim(books, place, market, row.surety, market.central_counterparty, borne, prices)
-        _claim(books, place, market, account, row.surety, borne, prices)
-    _pay_last_penalties(books, place, market, row.surety, prices)
+        _claim(books, block, market, row.surety, market.central_counterparty, borne, prices)
+        _claim(books, block, market, account, row.surety, borne, prices)
+    _pay_last_penalties(books, block, market, row.surety, prices)
     return borne
 
 
-def _pay_last_penalties(books: Books, place: BlockContext, market: MarketRow, account: bytes, prices: Prices) -> None:
+def _pay_last_penalties(books: Books, block: BlockContext, market: MarketRow, account: bytes, prices: Prices) -> None:
     """Pay a closed-out member's penalties from its cover, once that secures no side."""
-    if place.has(Gate.CLOSE_OUT_VALUES) and _is_closed_out(books, market, account):
+    if block.has(Gate.CLOSE_OUT_VALUES) and _is_closed_out(books, market, account):
         if not has_sides(books, market, account):
-            pay_penalties_from_cover(books, place, market, account, prices)
+            pay_penalties_from_cover(books, block, market, account, prices)
 
 
 def _is_closed_out(books: Books, market: MarketRow, account: bytes) -> bool:
@@ -167,15 +167,15 @@ def _is_closed_out(books: Books, market: MarketRow, account: bytes) -> bool:
 
 
 def _claim(
-    books: Books, place: BlockContext, market: MarketRow, debtor: bytes, creditor: bytes, amount: int, prices: Prices
+    books: Books, block: BlockContext, market: MarketRow, debtor: bytes, creditor: bytes, amount: int, prices: Prices
 ) -> None:
     """Make an amount an obligation, or a gain if it is negative. The cover of a closed-out member pays first."""
     add_debt(books, market, debtor, creditor, amount)
     before = debt_of(books, market, debtor, creditor).recovered
-    if _is_closed_out(books, market, debtor) and amount > 0 and order_on_cover(books, place, market, debtor) is None:
-        share_cover(books, place, market, debtor, {creditor: amount}, prices)
+    if _is_closed_out(books, market, debtor) and amount > 0 and order_on_cover(books, block, market, debtor) is None:
+        share_cover(books, block, market, debtor, {creditor: amount}, prices)
     recovered = debt_of(books, market, debtor, creditor).recovered - before
-    carry(books, place, market, debtor, creditor, amount - recovered)
+    carry(books, block, market, debtor, creditor, amount - recovered)
 
 
 def note_assets(books: Books, key: bytes) -> None:
@@ -185,13 +185,13 @@ def note_assets(books: Books, key: bytes) -> None:
         books.put(Guarantee, key, replace(row, assets=assets))
 
 
-def _settle_gross(books: Books, place: BlockContext, side: Trade) -> None:
-    settle_instruction(books, place, side.identifier, require_instruction(books, side.identifier), 0)
+def _settle_gross(books: Books, block: BlockContext, side: Trade) -> None:
+    settle_instruction(books, block, side.identifier, require_instruction(books, side.identifier), 0)
 
 
 def novate_within_caps(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     market: MarketRow,
     trade: Trade,
     prices: Prices,
@@ -208,13 +208,13 @@ def novate_within_caps(
     """
     if not has_guarantee(books, market, trade):
         return {}
-    if not place.has(Gate.GUARANTEE_WITHIN_CAP):
+    if not block.has(Gate.GUARANTEE_WITHIN_CAP):
         return novate(books, market, trade)
     agreed = agreed_parties(books, trade.row, trade.legs)
     if any(leg.asset != market.money and holder_of(books, leg.taker) not in agreed for leg in trade.principal):
         return {}  # As a counterparty, the receiver would owe market claims on a trade that it never agreed to.
     accounts = dict.fromkeys(leg.giver for leg in trade.principal)
-    surety = next((each for each in accounts if each in failing and place.has(Gate.FAILING_MEMBER_IS_SURETY)), b"")
+    surety = next((each for each in accounts if each in failing and block.has(Gate.FAILING_MEMBER_IS_SURETY)), b"")
     costs: dict[bytes, int] = {}
     excesses: dict[bytes, int] = {}
     for account in accounts:
@@ -222,26 +222,26 @@ def novate_within_caps(
         if member is None or (cost is None and trade.row.origin is not Origin.VENUE):
             return {}
         costs[account] = needed = max(0, cost or 0)
-        room = member.cap - exposure_to(books, place, market, account)
+        room = member.cap - exposure_to(books, block, market, account)
         if surety and account not in failing:
-            is_ordered = needed and _is_ordered_first(books, place, market, account, trade)
+            is_ordered = needed and _is_ordered_first(books, block, market, account, trade)
             if excess := needed if is_ordered else max(0, needed - max(0, room)):
                 excesses[account] = excess
-        elif needed > room or (needed and _is_ordered_first(books, place, market, account, trade)):
+        elif needed > room or (needed and _is_ordered_first(books, block, market, account, trade)):
             return {}
     mark = books.savepoint() if excesses else None
-    end_fail(books, place, trade.identifier, trade.row)
+    end_fail(books, block, trade.identifier, trade.row)
     sides = novate(books, market, trade, own_references=True)
-    list_cancellation(books, place, trade.identifier, trade.row.trade_day)
-    collect_added_charges(books, place, trade.identifier)
+    list_cancellation(books, block, trade.identifier, trade.row.trade_day)
+    collect_added_charges(books, block, trade.identifier)
     for account, side in list(sides.items()):
         link_piece(books, side.identifier, trade.identifier)
-        if account in excesses and _settles_at_once(books, side, settle or partial(_settle_gross, books, place)):
+        if account in excesses and _settles_at_once(books, side, settle or partial(_settle_gross, books, block)):
             del sides[account], excesses[account]
             continue
         set_cost(books, market, account, side.identifier, costs.get(account, 0))
-        _schedule_review(books, place, market, account, side.identifier)
-    if mark is not None and not _stand_surety(books, place, market, trade, surety, excesses):
+        _schedule_review(books, block, market, account, side.identifier)
+    if mark is not None and not _stand_surety(books, block, market, trade, surety, excesses):
         books.roll_back_to(mark)
         return {}
     return sides
@@ -258,13 +258,13 @@ def _settles_at_once(books: Books, side: Trade, settle: Callable[[Trade], None])
 
 
 def _stand_surety(
-    books: Books, place: BlockContext, market: MarketRow, trade: Trade, surety: bytes, excesses: Mapping[bytes, int]
+    books: Books, block: BlockContext, market: MarketRow, trade: Trade, surety: bytes, excesses: Mapping[bytes, int]
 ) -> bool:
     """Make a member surety for the excesses of other accounts' sides. Return False if its cap cannot bear them."""
     if not excesses:
         return True
     member = member_of(books, market, surety)
-    if member is None or exposure_to(books, place, market, surety) + sum(excesses.values()) > member.cap:
+    if member is None or exposure_to(books, block, market, surety) + sum(excesses.values()) > member.cap:
         return False
     for account, excess in excesses.items():
         key = Guarantee.key(market.id, account, side_id(trade.identifier, account))
@@ -272,12 +272,12 @@ def _stand_surety(
             Guarantee, key, replace(books.row(Guarantee, key) or Guarantee(0), surety=surety, surety_amount=excess)
         )
         _add_to_sum(books, market, surety, excess)
-    return not _is_ordered_first(books, place, market, surety, trade)
+    return not _is_ordered_first(books, block, market, surety, trade)
 
 
-def _is_ordered_first(books: Books, place: BlockContext, market: MarketRow, account: bytes, trade: Trade) -> bool:
+def _is_ordered_first(books: Books, block: BlockContext, market: MarketRow, account: bytes, trade: Trade) -> bool:
     """Return whether a regulatory order comes before this trade's claim on an account's cover."""
-    order = order_on_cover(books, place, market, account)
+    order = order_on_cover(books, block, market, account)
     return order is not None and order[0] <= trade.row.entry.height
 
 
@@ -288,7 +288,7 @@ def account_facing(market: MarketRow, legs: Sequence[LegRow]) -> bytes | None:
     return others.pop() if len(others) == 1 < len(accounts) and len(legs) <= MOST_NETTED_LEGS else None
 
 
-def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> InstructionRow:
+def renewed(books: Books, block: BlockContext, market: MarketRow, trade: Trade) -> InstructionRow:
     """Return the row of a failing trade, with a later expiry if the central counterparty guarantees it.
 
     The caller writes the row.
@@ -296,44 +296,44 @@ def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) 
     A side that was agreed directly, or novated under an earlier rules version, counts toward the exposure from now on.
     """
     identifier, row, legs = trade
-    account = account_facing(market, legs) if place.has(Gate.CLEARING_DEBTS_STAY) else None
+    account = account_facing(market, legs) if block.has(Gate.CLEARING_DEBTS_STAY) else None
     if account is None or row.affirmed != row.participants:
         return row
     if books.row(Guarantee, Guarantee.key(market.id, account, identifier)) is None:
         if row.by != market.central_counterparty and member_of(books, market, account) is None:
             return row
-        cost = replacement_cost(books, Prices.at(books, place, market), trade, account)
+        cost = replacement_cost(books, Prices.at(books, block, market), trade, account)
         set_cost(books, market, account, identifier, cost or 0)
-        _schedule_review(books, place, market, account, identifier)
-    if _may_stay_barred(books, place, market, trade, account):
+        _schedule_review(books, block, market, account, identifier)
+    if _may_stay_barred(books, block, market, trade, account):
         return row
     calendar = require_calendar(books, market.name)
-    return replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, calendar.day_of(place.time_ms))))
+    return replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, calendar.day_of(block.time_ms))))
 
 
-def _may_stay_barred(books: Books, place: BlockContext, market: MarketRow, side: Trade, account: bytes) -> bool:
+def _may_stay_barred(books: Books, block: BlockContext, market: MarketRow, side: Trade, account: bytes) -> bool:
     """Return whether a side may expire into a cash settlement.
 
     That is so if it delivers a successor asset whose rules may bar the delivery for good, and its legs have prices.
     """
-    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return False
     agreed = {leg.asset for leg in agreed_legs(books, side.identifier, side.row)}
     present = {leg.asset for leg in side.legs}
     has_rules = any(books.row(HolderRules, asset) or is_restricted(books, asset) for asset in present - agreed)
     if agreed <= present or not has_rules:
         return False
-    return replacement_cost(books, Prices.at(books, place, market), side, account) is not None
+    return replacement_cost(books, Prices.at(books, block, market), side, account) is not None
 
 
-def _schedule_review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: bytes) -> None:
-    if place.has(Gate.OPEN_BUSINESS_FOLLOWS):
+def _schedule_review(books: Books, block: BlockContext, market: MarketRow, account: bytes, side: bytes) -> None:
+    if block.has(Gate.OPEN_BUSINESS_FOLLOWS):
         note_assets(books, Guarantee.key(market.id, account, side))
-    closes_ms = next_cycle_ms(books, require_calendar(books, market.name), 0, place.time_ms + 2)
+    closes_ms = next_cycle_ms(books, require_calendar(books, market.name), 0, block.time_ms + 2)
     schedule(books, min(closes_ms, U64_MAX) - 1, DueKind.REVIEW_GUARANTEE, side)
 
 
-def review_guarantee(books: Books, place: BlockContext, reference: bytes) -> int:
+def review_guarantee(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: reviews one side. The cost is the number of its legs."""
     row, legs = books.row(InstructionRow, reference), legs_of(books, reference)
     if row is None:
@@ -343,22 +343,22 @@ def review_guarantee(books: Books, place: BlockContext, reference: bytes) -> int
     account = account_facing(market, legs)
     if account is None or books.row(Guarantee, Guarantee.key(market.id, account, reference)) is None:
         return 1
-    if _review(books, place, market, account, Trade(reference, row, legs)):
-        _schedule_review(books, place, market, account, reference)
+    if _review(books, block, market, account, Trade(reference, row, legs)):
+        _schedule_review(books, block, market, account, reference)
     return len(legs)
 
 
-def review_sides(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> None:
+def review_sides(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> None:
     """Bring an account's exposure up to date before an operation that depends on it."""
     for key, _ in list(islice(books.rows(Guarantee, Guarantee.prefix(market.id, account)), _MAX_REVIEWS)):
         side = key[49:]
-        _review(books, place, market, account, Trade(side, require_instruction(books, side), legs_of(books, side)))
+        _review(books, block, market, account, Trade(side, require_instruction(books, side), legs_of(books, side)))
 
 
-def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: Trade) -> bool:
+def _review(books: Books, block: BlockContext, market: MarketRow, account: bytes, side: Trade) -> bool:
     """Revalue or release a side, and return whether it is still open."""
     identifier, row, _ = side
-    prices = Prices.at(books, place, market)
+    prices = Prices.at(books, block, market)
     cost, is_closed_out = replacement_cost(books, prices, side, account), _is_closed_out(books, market, account)
     if row.is_open:
         if cost is None:
@@ -366,9 +366,9 @@ def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes
         if not is_closed_out or row.is_locked or row.due_kind == DueKind.CYCLE:
             set_cost(books, market, account, identifier, cost)
             return True
-        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
+        terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     owed = cost if cost and (row.is_open or row.processing is Processing.CANCELLED) else 0
-    if owed := owed - release_side(books, place, market, account, identifier, owed):
-        _claim(books, place, market, account, market.central_counterparty, owed, prices)
-    _pay_last_penalties(books, place, market, account, prices)
+    if owed := owed - release_side(books, block, market, account, identifier, owed):
+        _claim(books, block, market, account, market.central_counterparty, owed, prices)
+    _pay_last_penalties(books, block, market, account, prices)
     return False

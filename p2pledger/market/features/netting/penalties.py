@@ -36,17 +36,17 @@ def has_uncounted_penalties(books: Books, market: MarketRow, account: bytes) -> 
 
 
 def pay_penalties_from_cover(
-    books: Books, place: BlockContext, market: MarketRow, account: bytes, prices: Prices, after: bytes = b""
+    books: Books, block: BlockContext, market: MarketRow, account: bytes, prices: Prices, after: bytes = b""
 ) -> tuple[bytes, int]:
     """Pay a defaulter's next penalties within the market. Return the cursor, empty at the end, and the cost."""
-    if order_on_cover(books, place, market, account) is not None:
+    if order_on_cover(books, block, market, account) is not None:
         return b"", 0
     unpaid, claims = _unpaid(books, market, account, after), Counter[bytes]()
     for _, _, penalty in unpaid:
         if penalty.creditor == market.central_counterparty or member_of(books, market, penalty.creditor):
             claims[penalty.creditor] += penalty.amount - penalty.paid
     before = {creditor: debt_of(books, market, account, creditor).recovered for creditor in claims}
-    cost = len(unpaid) + share_cover(books, place, market, account, claims, prices)
+    cost = len(unpaid) + share_cover(books, block, market, account, claims, prices)
     paid = Counter({each: debt_of(books, market, account, each).recovered - before[each] for each in claims})
     for creditor, amount in paid.items():
         if amount:

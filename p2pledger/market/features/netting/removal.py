@@ -118,7 +118,7 @@ def _named(entry: Entry) -> bytes:
 def restore(cycle: Cycle) -> None:
     """Run the phase RESTORING: put back the removed instructions that fit (step 2 above)."""
     page, search = cycle.page(Entry, cycle.budget), _Search(cycle)
-    if not page and not (cycle.place.has(Gate.REMOVAL_NAMES_ITS_CAUSE) and _review(cycle, search)):
+    if not page and not (cycle.block.has(Gate.REMOVAL_NAMES_ITS_CAUSE) and _review(cycle, search)):
         cycle.begin(Phase.PAYING_OUT)
     cycle.cost += len(page) // _STEPS_PER_COST
     for key, found in page:
@@ -133,7 +133,7 @@ def restore(cycle: Cycle) -> None:
             effect, cause = search.effect(rank), _named(found)
             position = search.first_short(effect)
             assert position is not None, "an instruction that lacks nothing fits"
-            if cycle.place.has(Gate.REMOVAL_NAMES_ITS_CAUSE):
+            if cycle.block.has(Gate.REMOVAL_NAMES_ITS_CAUSE):
                 position = search.first_short({cause: effect[cause]}) or position
             is_gridlocked = search.waits_for_itself(rank)
             cycle.put_entry(rank, Entry(found.legs, True, _leg_from(found, position), is_gridlocked))
@@ -166,7 +166,7 @@ def _bring_back(cycle: Cycle, group: list[bytes]) -> None:
     mark, before = cycle.books.savepoint(), cycle.row
     for rank in group:
         _set_removed(cycle, rank, False)
-    is_paid = not cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE) or all(
+    is_paid = not cycle.block.has(Gate.COMMITTED_THROUGH_CYCLE) or all(
         cycle.pay_in_committed(rank[8:], require_instruction(cycle.books, rank[8:])) for rank in group
     )
     if not is_paid or not all(cycle.pay_in(leg.asset + leg.giver) for rank in group for leg in cycle.entry(rank).legs):
@@ -192,7 +192,7 @@ class _Search:
         if rank not in self._effects:
             books, identifier = self._cycle.books, rank[8:]
             effect = self._effects[rank] = effect_of(self._cycle.entry(rank).legs)
-            if self._cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE):
+            if self._cycle.block.has(Gate.COMMITTED_THROUGH_CYCLE):
                 committed = committed_to(books, identifier, require_instruction(books, identifier))
                 for (giver, asset), amount in committed.items():
                     effect[asset + giver] = effect.get(asset + giver, 0) + amount

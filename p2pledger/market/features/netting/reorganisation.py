@@ -37,7 +37,7 @@ def is_in_cycle(books: Books, asset: bytes) -> bool:
     return any(any(books.rows(Net, Net.prefix(cycle_id(row, row.cycle), asset))) for _, row in books.rows(MarketRow))
 
 
-def _keep_as_cover(books: Books, place: BlockContext, change: Change, key: bytes, row: Encumbrance) -> None:
+def _keep_as_cover(books: Books, block: BlockContext, change: Change, key: bytes, row: Encumbrance) -> None:
     """Make the outturns of pledged cover count as cover too."""
     market = books.row(MarketRow, market_key_of(key[48:])) if row.bucket is Bucket.PLEDGED else None
     if market is not None:
@@ -51,16 +51,16 @@ def _is_cancelled_in(books: Books, side: bytes, asset: bytes) -> bool:
     return is_cancelled and any(leg.asset == asset for leg in legs_of(books, side))
 
 
-def _review_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
+def _review_cancelled(books: Books, block: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
     """Revalue a guaranteed side that has been cancelled, before the reorganisation converts its asset.
 
     A cancelled side keeps its old units, so the prices after the conversion would not fit it.
     """
     if _is_cancelled_in(books, key[49:], change.asset):
-        review_guarantee(books, place, key[49:])
+        review_guarantee(books, block, key[49:])
 
 
-def _release_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
+def _release_cancelled(books: Books, block: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
     """End the guarantee of a side that a reorganisation could not transform, and turn its cost into an obligation.
 
     The amount is the side's replacement cost on the record date or, without a price, the cost at its last review.
@@ -69,17 +69,17 @@ def _release_cancelled(books: Books, place: BlockContext, change: Change, key: b
     market, account = books.row(MarketRow, MarketRow.key(key[1:17])), key[17:49]
     if market is not None and _is_cancelled_in(books, key[49:], change.asset):
         cost = None
-        if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-            prices = Prices(books, market, require_action(books, change.id).record_ms - 1, place.rules_version)
+        if block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+            prices = Prices(books, market, require_action(books, change.id).record_ms - 1, block.rules_version)
             side = Trade(key[49:], require_instruction(books, key[49:]), legs_of(books, key[49:]))
             cost = replacement_cost(books, prices, side, account)
         cost = row.cost if cost is None else cost
-        if cost := cost - release_side(books, place, market, account, key[49:], cost):
+        if cost := cost - release_side(books, block, market, account, key[49:], cost):
             add_debt(books, market, account, market.central_counterparty, cost)
-            carry(books, place, market, account, market.central_counterparty, cost)
+            carry(books, block, market, account, market.central_counterparty, cost)
 
 
-def _note_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
+def _note_outturns(books: Books, block: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
     """Record a transformed side's new assets, so that a later reorganisation of an outturn finds it."""
     note_assets(books, key)
 

@@ -35,7 +35,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
                 for leg in entry.legs:
                     if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
                         yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
-        for leg in _deferred_charges(Cycle(read.books, read.place, market), read.subjects):
+        for leg in _deferred_charges(Cycle(read.books, read.block, market), read.subjects):
             if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
                 yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
 
@@ -54,13 +54,13 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """
     books = read.books
     for _, market in books.rows(MarketRow):
-        prices = Prices.at(books, read.place, market)
+        prices = Prices.at(books, read.block, market)
         for account in accounts:
             member = member_of(books, market, account)
             if member is not None and (missing := member.cap - prices.cover_value(account)) > 0:
                 yield CashFlow(market.money, 0, -missing, "margin", is_agreed=False)
-        cycle, calendar = Cycle(books, read.place, market), require_calendar(books, market.name)
-        day = 0 if cycle.is_closing else calendar.day_of(next_cycle_ms(books, calendar, 0, read.place.time_ms + 1))
+        cycle, calendar = Cycle(books, read.block, market), require_calendar(books, market.name)
+        day = 0 if cycle.is_closing else calendar.day_of(next_cycle_ms(books, calendar, 0, read.block.time_ms + 1))
         for key, net in nets_of(read.version, cycle.id, accounts):
             yield CashFlow(key[21:37], day, net.paid_in + (1 if net.net > 0 else -1) * net.outstanding, "netting")
         for leg in _deferred_charges(cycle, accounts) if accounts else ():

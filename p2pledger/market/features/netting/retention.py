@@ -35,7 +35,7 @@ def _finished_ms(books: Books, key: bytes, row: CycleRow) -> int | None:
     return row.closing.time_ms if row.phase is Phase.CLOSED else None
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: CycleRow | CycleRemains) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: CycleRow | CycleRemains) -> int:
     """Delete the cycle's row, and a batch of its nets and entries."""
     cycle = key[1:21]
     keys = [each for each, _ in islice(books.rows(Net, Net.prefix(cycle)), _BATCH)]
@@ -46,7 +46,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: CycleRow | Cycle
     return 1 + len(keys)
 
 
-def needs_of_default(books: Books, place: BlockContext, key: bytes, row: DefaultRow) -> Iterator[Need]:
+def needs_of_default(books: Books, block: BlockContext, key: bytes, row: DefaultRow) -> Iterator[Need]:
     """Keep all prices from the day of a default: its close-out uses whichever publishers the market has by then."""
     if row.ended == NEVER:
         yield Need(EVERY_SUBJECT, row.declared.time_ms // DAY_MS - 1)

@@ -76,8 +76,8 @@ def _require_member(books: Books, market: MarketRow, account: bytes) -> Member:
     return member
 
 
-def _require_covered(books: Books, place: BlockContext, market: MarketRow, account: bytes, cap: int) -> None:
-    prices = Prices.at(books, place, market)
+def _require_covered(books: Books, block: BlockContext, market: MarketRow, account: bytes, cap: int) -> None:
+    prices = Prices.at(books, block, market)
     missing = cap - prices.cover_value(account)
     if missing <= 0:
         return
@@ -88,11 +88,11 @@ def _require_covered(books: Books, place: BlockContext, market: MarketRow, accou
     raise Refused(Reason.CAP_WITHOUT_COVER, f"{amount} {asset_text(market.money)} of cover is missing")
 
 
-def _require_paid_up(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> None:
+def _require_paid_up(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> None:
     """Review an account's sides, and refuse if it has an unpaid clearing debt."""
-    review_sides(books, place, market, account)
+    review_sides(books, block, market, account)
     _require(not has_unpaid_claims(books, market, account), "the cover secures unpaid debts")
-    if place.has(Gate.CLOSE_OUT_VALUES) and market.central_counterparty:
+    if block.has(Gate.CLOSE_OUT_VALUES) and market.central_counterparty:
         is_owing = has_uncounted_penalties(books, market, account) or penalties_to_central(books, market, account)
         _require(not is_owing, "the cover secures unpaid penalties")
 
@@ -115,8 +115,8 @@ class SetNettingRule:
         if operation.central_counterparty:
             yield operation.central_counterparty
 
-    def execute(self, books: Books, operation: SetNetting, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: SetNetting, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         calendar = require_calendar(books, operation.market)
         if acting_for(books, calendar.owner) != operation.by:
             raise Refused(Reason.NOT_PERMITTED, calendar.title)
@@ -131,22 +131,22 @@ class SetNettingRule:
             operation.eligible,
             operation.publishers,
             operation.greatest_age,
-            needs_currency=place.has(Gate.PRICES_HAVE_CURRENCIES),
+            needs_currency=block.has(Gate.PRICES_HAVE_CURRENCIES),
         )
         before = market_of(books, calendar.name)
         if before is None:
-            if place.has(Gate.MARKETS_ARE_LIMITED):
+            if block.has(Gate.MARKETS_ARE_LIMITED):
                 markets = sum(1 for _ in islice(books.rows(MarketRow), MAX_MARKETS))
                 _require(markets < MAX_MARKETS, f"at most {MAX_MARKETS} markets have terms of netting")
-            books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(place.time_ms))
+            books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(block.time_ms))
         else:
             market = replace(market, terms=before.terms, cycle=before.cycle, members=before.members)
             if replace(before, times=market.times, needs_currency=market.needs_currency) == market:
                 market = replace(before, times=market.times)
             else:
                 _require(not before.members, "only the times can change while the market has members")
-                _require(not Cycle(books, place, before).row.due_ms, f"cycle {before.cycle} has to close first")
-                if place.has(Gate.CLEARING_DEBTS_STAY):
+                _require(not Cycle(books, block, before).row.due_ms, f"cycle {before.cycle} has to close first")
+                if block.has(Gate.CLEARING_DEBTS_STAY):
                     _require(not has_sides(books, before), "trades with the central counterparty are open")
                     has_losses = any(books.rows(Debt, Debt.prefix(market.id)))
                     _require(market.money == before.money or not has_losses, "losses are recorded in its money")
@@ -191,24 +191,24 @@ class JoinMarketRule:
         yield operation.account
         yield operator_of(books, _require_market(books, operation.market))
 
-    def execute(self, books: Books, operation: JoinMarket, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: JoinMarket, block: BlockContext) -> None:
         account, market = operation.account, _require_market(books, operation.market)
-        permissions.require(books, place, account, operation.code)
+        permissions.require(books, block, account, operation.code)
         _require(market.money, "a market needs a money to have members")
         _require(operation.money == market.money, f"the market's money is {asset_text(market.money)}")
         _require(operation.terms == market.terms, f"the market's terms have version {market.terms}")
         _require(account != market.central_counterparty, "the central counterparty is no member")
         _require(not books.row(DefaultRow, DefaultRow.key(default_id(market, account))), "the member is in default")
         if market.mode is NettingMode.CASH:
-            debit = -Cycle(books, place, market).net(market.money + account).net
+            debit = -Cycle(books, block, market).net(market.money + account).net
             _require(debit <= operation.cap, "the member owes more than this cap")
         member = member_of(books, market, account)
-        if member is not None and operation.cap < member.cap and place.has(Gate.GUARANTEE_WITHIN_CAP):
-            review_sides(books, place, market, account)
-            _require(exposure_to(books, place, market, account) <= operation.cap, "the member owes more than this cap")
-        _require_covered(books, place, market, account, operation.cap)
+        if member is not None and operation.cap < member.cap and block.has(Gate.GUARANTEE_WITHIN_CAP):
+            review_sides(books, block, market, account)
+            _require(exposure_to(books, block, market, account) <= operation.cap, "the member owes more than this cap")
+        _require_covered(books, block, market, account, operation.cap)
         if member is None:
-            if order := order_on_cover(books, place, market, account):
+            if order := order_on_cover(books, block, market, account):
                 raise Refused(Reason.ORDER_STOPS, name_of(order[1]))
             _require(market.members < MOST_MEMBERS, f"a market has at most {MOST_MEMBERS} members")
             books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members + 1))
@@ -228,13 +228,13 @@ class PostCoverRule:
     def must_sign(self, books: Books, operation: PostCover) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: PostCover, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PostCover, block: BlockContext) -> None:
         account, asset, amount, code = operation.account, operation.asset, operation.amount, operation.code
         market = _require_market(books, operation.market)
         is_eligible = asset == market.money or any(each.asset == asset for each in market.eligible)
         _require(is_eligible, "the asset is not eligible as cover")
-        permissions.require(books, place, account, code, asset=asset, amount=amount)
-        move(books, place, Movement(asset, account, FREE_SPOT, account, market.cover_spot, amount, Cause.OWNER, code))
+        permissions.require(books, block, account, code, asset=asset, amount=amount)
+        move(books, block, Movement(asset, account, FREE_SPOT, account, market.cover_spot, amount, Cause.OWNER, code))
 
 
 class WithdrawCoverRule:
@@ -252,17 +252,17 @@ class WithdrawCoverRule:
     def must_sign(self, books: Books, operation: WithdrawCover) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: WithdrawCover, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: WithdrawCover, block: BlockContext) -> None:
         account, asset, amount, code = operation.account, operation.asset, operation.amount, operation.code
         market = _require_market(books, operation.market)
-        permissions.require(books, place, account, code)
+        permissions.require(books, block, account, code)
         exposure = 0
-        if place.has(Gate.GUARANTEE_WITHIN_CAP):
-            _require_paid_up(books, place, market, account)
-            exposure = exposure_to(books, place, market, account)
-        move(books, place, Movement(asset, account, market.cover_spot, account, FREE_SPOT, amount, Cause.RETURN, code))
+        if block.has(Gate.GUARANTEE_WITHIN_CAP):
+            _require_paid_up(books, block, market, account)
+            exposure = exposure_to(books, block, market, account)
+        move(books, block, Movement(asset, account, market.cover_spot, account, FREE_SPOT, amount, Cause.RETURN, code))
         if member_of(books, market, account) is not None:
-            _require_covered(books, place, market, account, max(exposure, _require_member(books, market, account).cap))
+            _require_covered(books, block, market, account, max(exposure, _require_member(books, market, account).cap))
         else:
             _require(not has_sides(books, market, account), "trades with the central counterparty are open")
 
@@ -280,21 +280,21 @@ class CloseCycleRule:
     def must_sign(self, books: Books, operation: CloseCycle) -> Iterator[bytes]:
         yield operator_of(books, _require_market(books, operation.market))
 
-    def execute(self, books: Books, operation: CloseCycle, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CloseCycle, block: BlockContext) -> None:
         market, calendar = _require_market(books, operation.market), require_calendar(books, operation.market)
-        permissions.require(books, place, operator_of(books, market), operation.code)
+        permissions.require(books, block, operator_of(books, market), operation.code)
         _require(market.mode is not NettingMode.GROSS, "a gross market has no cycles")
         _require(operation.cycle <= market.cycle, f"the newest cycle is {market.cycle}")
-        cycle, day = Cycle(books, place, market), calendar.day_of(place.time_ms)
+        cycle, day = Cycle(books, block, market), calendar.day_of(block.time_ms)
         if operation.cycle < market.cycle or cycle.is_closing:
             raise Refused(Reason.CYCLE_CLOSED, f"cycle {operation.cycle} of {market.name}")
-        if not calendar.is_business_day(day) or not calendar.opening_ms(day) <= place.time_ms <= calendar.cut_off_ms(
+        if not calendar.is_business_day(day) or not calendar.opening_ms(day) <= block.time_ms <= calendar.cut_off_ms(
             day
         ):
             raise Refused(Reason.WRONG_TIME, f"outside the hours of {calendar.title}")
         if market.mode is NettingMode.CASH and cycle.is_held():
             raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(market.money)}")
-        begin_closing(cycle, next_cycle_ms(books, calendar, day, place.time_ms))
+        begin_closing(cycle, next_cycle_ms(books, calendar, day, block.time_ms))
         cycle.save()
 
 
@@ -312,14 +312,14 @@ class DeclareDefaultRule:
     def must_sign(self, books: Books, operation: DeclareDefault) -> Iterator[bytes]:
         yield operator_of(books, _require_market(books, operation.market))
 
-    def execute(self, books: Books, operation: DeclareDefault, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: DeclareDefault, block: BlockContext) -> None:
         account, market = operation.account, _require_market(books, operation.market)
-        permissions.require(books, place, operator_of(books, market), operation.code)
+        permissions.require(books, block, operator_of(books, market), operation.code)
         member, identifier = _require_member(books, market, account), default_id(market, account)
         books.put(Member, Member.key(market.id, account), replace(member, is_in_default=True))
-        row = DefaultRow(market.name, account, Moment(place.height, place.time_ms))
+        row = DefaultRow(market.name, account, Moment(block.height, block.time_ms))
         books.put(DefaultRow, DefaultRow.key(identifier), row)
-        schedule(books, place.time_ms, DueKind.DEFAULT, identifier)
+        schedule(books, block.time_ms, DueKind.DEFAULT, identifier)
 
 
 class LeaveMarketRule:
@@ -337,17 +337,17 @@ class LeaveMarketRule:
         yield operation.account
         yield operator_of(books, _require_market(books, operation.market))
 
-    def execute(self, books: Books, operation: LeaveMarket, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: LeaveMarket, block: BlockContext) -> None:
         account, market = operation.account, _require_market(books, operation.market)
-        permissions.require(books, place, account, operation.code)
+        permissions.require(books, block, account, operation.code)
         _require_member(books, market, account)
-        cycle = Cycle(books, place, market)
+        cycle = Cycle(books, block, market)
         is_square = not cycle.is_closing and not cycle.net(market.money + account).net
         _require(is_square, f"cycle {market.cycle} has to close first")
-        if place.has(Gate.GUARANTEE_WITHIN_CAP):
-            _require_paid_up(books, place, market, account)
+        if block.has(Gate.GUARANTEE_WITHIN_CAP):
+            _require_paid_up(books, block, market, account)
             _require(not has_sides(books, market, account), "trades with the central counterparty are open")
-        end_membership(books, place, market, account, operation.code)
+        end_membership(books, block, market, account, operation.code)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

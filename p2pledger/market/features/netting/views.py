@@ -86,7 +86,7 @@ def _may_read(read: Reading, market: MarketRow, account: bytes, asset: bytes | N
 
 
 def _closes_ms(read: Reading, market: MarketRow) -> int:
-    return next_cycle_ms(read.books, require_calendar(read.books, market.name), 0, read.place.time_ms + 1)
+    return next_cycle_ms(read.books, require_calendar(read.books, market.name), 0, read.block.time_ms + 1)
 
 
 def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
@@ -105,16 +105,16 @@ def _forecast(read: Reading, market: MarketRow, accounts: set[bytes] | None = No
 
     If it is open and nets both legs, it has gathered the waiting instructions: all, or those of ``accounts``.
     """
-    books, place = Books(read.version), replace(read.place, time_ms=_closes_ms(read, market))
-    cycle = Cycle(books, place, market)
+    books, block = Books(read.version), replace(read.block, time_ms=_closes_ms(read, market))
+    cycle = Cycle(books, block, market)
     if market.mode is NettingMode.BOTH and not cycle.is_closing:
         for key in _queue(read, accounts):
-            if int.from_bytes(key[:8], "big") > place.time_ms:
+            if int.from_bytes(key[:8], "big") > block.time_ms:
                 break
             trade = waiting_trade(read.books, market, key)
             if trade is None or (accounts and not any(accounts & {leg.giver, leg.taker} for leg in trade.legs)):
                 continue
-            if is_nettable(books, place, trade):
+            if is_nettable(books, block, trade):
                 enter(cycle, trade, is_forecast=True)
         cycle.save()
     return cycle
@@ -145,7 +145,7 @@ def _cycle(read: Reading, market: MarketRow, number: int, accounts: set[bytes]) 
     From rules version 5 on, a forecast for some accounts includes only their instructions.
     """
     # The count of the forecast would tell an outsider how many trades the accounts have.
-    is_narrow = read.place.has(Gate.VIEW_INDEXES) and all(map(read.scope.may_read, accounts))
+    is_narrow = read.block.has(Gate.VIEW_INDEXES) and all(map(read.scope.may_read, accounts))
     is_newest = number in (0, market.cycle)
     books = _forecast(read, market, accounts if is_narrow else None).books if is_newest else read.books
     return books, _cycle_line(read, books, market, number or market.cycle)
@@ -170,16 +170,16 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
     """The terms, cycles and members of a market. An open cycle that nets both legs shows no count of instructions."""
     books, market = read.books, _market(read, fields)
     cycle, prices = (
-        Cycle(books, read.place, market),
-        Prices.at(books, read.place, market),
+        Cycle(books, read.block, market),
+        Prices.at(books, read.block, market),
     )
     members = []
     for key, member in books.rows(Member, Member.prefix(market.id)):
         account = key[17:49]
         if _may_read(read, market, account):
             owes = max(0, -cycle.net(market.money + account).net) if market.mode is NettingMode.CASH else 0
-            if Gate.GUARANTEE_WITHIN_CAP.applies(read.place.rules_version):
-                owes = min(owes + exposure_to(books, read.place, market, account), U64_MAX)
+            if Gate.GUARANTEE_WITHIN_CAP.applies(read.block.rules_version):
+                owes = min(owes + exposure_to(books, read.block, market, account), U64_MAX)
             cover = min(prices.cover_value(account), U64_MAX)
             members.append(MemberLine(account, member.cap, cover, owes, member.is_in_default))
     is_gross = market.mode is NettingMode.GROSS
@@ -311,14 +311,14 @@ def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield a task for each unfunded net debit, each default, and each cap that exceeds the value of its cover."""
     for _, market in list(read.books.rows(MarketRow)):
         cycle = _forecast(read, market, accounts)
-        reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.place.time_ms
+        reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.block.time_ms
         for key, _ in () if cycle.is_closing else _nets_of(read, cycle.books, cycle.id, accounts):
             asset, account = key[21:37], key[37:69]
             if (room := cycle.room(asset + account)) < 0:
                 lacks = shortfall_text(read, account, asset, -room)
                 what = f"{lacks} for its net in cycle {market.cycle} of {market.name}"
                 yield TaskLine("cover", reference, account, closes_ms, what)
-        prices = Prices.at(read.books, read.place, market)
+        prices = Prices.at(read.books, read.block, market)
         for account in sorted(accounts):
             member = member_of(read.books, market, account)
             if member is not None and member.is_in_default:

@@ -57,13 +57,13 @@ _BATCH: Final = 32
 _RETRY_MS: Final = (60_000, 600_000, 3_600_000, 21_600_000)
 
 
-def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amount: int, operation: int = 0) -> None:
+def pay(books: Books, block: BlockContext, identifier: bytes, source: bytes, amount: int, operation: int = 0) -> None:
     """Pay at most the open amount from the free or held units of ``source``. The caller undoes a refused payment."""
-    row = claim_income(books, place, identifier, listed(books, identifier))
+    row = claim_income(books, block, identifier, listed(books, identifier))
     spot = held_spot(identifier) if row.cause is DebtCause.HELD else FREE_SPOT
     may_use_reserved = source == row.debtor and spot == FREE_SPOT and (not operation or _is_next(books, row))
     reduce(books, identifier, row, amount)
-    release_retained(books, place, row)
+    release_retained(books, block, row)
     if may_use_reserved:
         reserve(books, source, row.asset, -amount)
     route, purpose = (source, spot, row.creditor, FREE_SPOT), Purpose(row, identifier)
@@ -77,19 +77,19 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
         is_for_customer=bool(row.customer),
     )
     if row.cause is DebtCause.HELD:  # Paid-in money must not bypass a freeze of all holders.
-        require_movable(books, place, payment, has_prior_right=True)
-    move(books, place, payment)
+        require_movable(books, block, payment, has_prior_right=True)
+    move(books, block, payment)
     if asset := pooled_asset(row.creditor):  # Only a corporate action can leave a pool unpaid.
-        _add_arrears(books, place, asset, identifier, row, amount)
+        _add_arrears(books, block, asset, identifier, row, amount)
     if row.customer:
-        credit_customer(books, row.creditor, row.asset, row.customer, amount, place)
+        credit_customer(books, row.creditor, row.asset, row.customer, amount, block)
     # The debt guard does not wake the creditor's queue after a collection. A full payment cannot be repeated.
     if amount == row.amount:
-        wake(books, place, row.creditor, row.asset)
+        wake(books, block, row.creditor, row.asset)
 
 
 def _add_arrears(
-    books: Books, place: BlockContext, asset: bytes, identifier: bytes, row: Obligation, amount: int
+    books: Books, block: BlockContext, asset: bytes, identifier: bytes, row: Obligation, amount: int
 ) -> None:
     """Add a late payment to a pool's income.
 
@@ -97,9 +97,9 @@ def _add_arrears(
     """
     pool, action = pool_of(books, asset), books.row(ActionRow, ActionRow.key(row.reference))
     if pool is not None and pool.redemption == row.reference:
-        add_income(books, place, asset, identifier, row.asset, amount, row.since_ms)
+        add_income(books, block, asset, identifier, row.asset, amount, row.since_ms)
     else:
-        add_income(books, place, asset, row.reference, row.asset, amount, action.record_ms if action else 0)
+        add_income(books, block, asset, row.reference, row.asset, amount, action.record_ms if action else 0)
 
 
 def _is_next(books: Books, row: Obligation) -> bool:
@@ -120,7 +120,7 @@ def claimed_action(books: Books, reference: bytes) -> ActionRow | None:
     return None
 
 
-def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
+def collect_debts(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: collects the next obligations of a queue. The cost grows with the rows that it reads."""
     queue = books.row(Collection, Collection.key(reference))
     if queue is None:
@@ -129,20 +129,20 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
     batch = list(islice(books.rows(OwedBy, OwedBy.prefix(debtor, asset), queue.after or None), _BATCH))
     after = batch[-1][0] if len(batch) == _BATCH else b""
     redemption, actions = redeeming_action(books, asset), len(open_actions_of(books, asset))
-    lapse = lapse_of(books, place, asset)
+    lapse = lapse_of(books, block, asset)
     for _, entry in batch:
         identifier = entry.obligation
-        row = claim_income(books, place, identifier, listed(books, identifier))
+        row = claim_income(books, block, identifier, listed(books, identifier))
         if lapse is not None:  # The price of these rights may have been published since.
-            convert_debt(books, place, lapse, identifier, row)
+            convert_debt(books, block, lapse, identifier, row)
             continue
         if is_retained(books, row):
             continue
         row = end_retention(books, identifier, row)
         if redemption is not None:
-            _convert(books, place, identifier, row, redemption)
+            _convert(books, block, identifier, row, redemption)
             continue
-        amount = _next_payment(books, place, row)
+        amount = _next_payment(books, block, row)
         if amount is None and not actions and not queue.held:  # Later ones may have income to claim, or held money.
             after = b""
             break
@@ -150,13 +150,13 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
             continue
         mark = books.savepoint()
         try:
-            pay(books, place, identifier, debtor, amount)
+            pay(books, block, identifier, debtor, amount)
         except Refused:
             books.roll_back_to(mark)
     queue = books.row(Collection, Collection.key(reference))
     if queue is not None:
         interval_ms = _RETRY_MS[min(queue.rounds, len(_RETRY_MS) - 1)]
-        again_ms = place.time_ms if after else _next_multiple_ms(place, interval_ms)
+        again_ms = block.time_ms if after else _next_multiple_ms(block, interval_ms)
         if not after:
             queue = replace(queue, rounds=queue.rounds + 1, distribution=())
         collect_at(books, reference, replace(queue, after=after), again_ms)
@@ -164,11 +164,11 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
     return len(batch) * (1 + actions // 8)
 
 
-def _next_payment(books: Books, place: BlockContext, row: Obligation) -> int | None:
+def _next_payment(books: Books, block: BlockContext, row: Obligation) -> int | None:
     """Return the amount that this collection pass pays on an obligation, or None if the pass can pay nothing more."""
     if row.cause is DebtCause.HELD:
         return row.amount
-    queue, free = queue_of(books, row.debtor, row.asset), disposable(books, place, row.asset, row.debtor)
+    queue, free = queue_of(books, row.debtor, row.asset), disposable(books, block, row.asset, row.debtor)
     income = int.from_bytes(queue.income, "big")
     if not free:
         return None
@@ -178,9 +178,9 @@ def _next_payment(books: Books, place: BlockContext, row: Obligation) -> int | N
         money, total, served = (int.from_bytes(each, "big") for each in queue.distribution)
     elif free >= income:
         money, total, served = income, income, 0
-    elif place.time_ms >= queue.share_from_ms:
+    elif block.time_ms >= queue.share_from_ms:
         money, total, served = free, income, 0
-        queue = replace(queue, share_from_ms=_next_multiple_ms(place, _RETRY_MS[-1]))
+        queue = replace(queue, share_from_ms=_next_multiple_ms(block, _RETRY_MS[-1]))
     else:
         money, total, served = 0, income, 0
     reached = min(served + row.amount, total)  # A debt that arose during the pass waits for the next one.
@@ -191,11 +191,11 @@ def _next_payment(books: Books, place: BlockContext, row: Obligation) -> int | N
     return min(free, reached * money // total - served * money // total) if money else None
 
 
-def _next_multiple_ms(place: BlockContext, interval_ms: int) -> int:
-    return (place.time_ms // interval_ms + 1) * interval_ms
+def _next_multiple_ms(block: BlockContext, interval_ms: int) -> int:
+    return (block.time_ms // interval_ms + 1) * interval_ms
 
 
-def _convert(books: Books, place: BlockContext, identifier: bytes, row: Obligation, action: ActionRow) -> None:
+def _convert(books: Books, block: BlockContext, identifier: bytes, row: Obligation, action: ActionRow) -> None:
     """Replace a debt in a redeemed bond by a debt of its redemption money.
 
     If the issuer paid only a part, the claim for the rest is assigned to the creditor and deducted.
@@ -204,5 +204,5 @@ def _convert(books: Books, place: BlockContext, identifier: bytes, row: Obligati
         return
     reduce(books, identifier, row, row.amount)
     amount = payable(action.terms, row.amount)
-    amount -= assign_unpaid(books, place, action, row.debtor, row.creditor, amount)
-    owe(books, place, row.debtor, row.creditor, action.terms.money, amount, row.cause, row.reference, row.customer)
+    amount -= assign_unpaid(books, block, action, row.debtor, row.creditor, amount)
+    owe(books, block, row.debtor, row.creditor, action.terms.money, amount, row.cause, row.reference, row.customer)

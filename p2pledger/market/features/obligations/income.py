@@ -19,7 +19,7 @@ def awaits_claim(action: ActionRow, holder: bytes) -> bool:
 
 
 def assign_unpaid(
-    books: Books, place: BlockContext, action: ActionRow, holder: bytes, entitled: bytes, income: int
+    books: Books, block: BlockContext, action: ActionRow, holder: bytes, entitled: bytes, income: int
 ) -> int:
     """Make the issuer owe the unpaid part of this income to the entitled party instead of the holder.
 
@@ -31,5 +31,5 @@ def assign_unpaid(
         return 0
     amount = min(unpaid, row.amount)
     reduce(books, identifier, row, amount)
-    owe(books, place, row.debtor, entitled, row.asset, amount, row.cause, row.reference)
+    owe(books, block, row.debtor, entitled, row.asset, amount, row.cause, row.reference)
     return amount

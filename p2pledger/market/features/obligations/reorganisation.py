@@ -19,49 +19,49 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 
-def _keep_retained(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
+def _keep_retained(books: Books, block: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
     """Make retained collateral secure the converted debts too, before the old debt ends."""
     if change.asset in row.secures:
-        owed = owed_for(books, place, change, U64_MAX, row.debtor)
+        owed = owed_for(books, block, change, U64_MAX, row.debtor)
         is_unvalued = change.asset in owed and not change.kept
         assets = *row.secures, *change.others, *([change.terms.money] if is_unvalued else owed)
         books.put(Obligation, key, replace(row, secures=tuple(dict.fromkeys(assets))))
 
 
-def _convert(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
+def _convert(books: Books, block: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
     if row.asset == change.asset:
-        convert_debt(books, place, change, key[1:33], claim_income(books, place, key[1:33], row))
+        convert_debt(books, block, change, key[1:33], claim_income(books, block, key[1:33], row))
 
 
-def convert_debt(books: Books, place: BlockContext, change: Change, identifier: bytes, row: Obligation) -> None:
+def convert_debt(books: Books, block: BlockContext, change: Change, identifier: bytes, row: Obligation) -> None:
     """Replace an obligation in a reorganised asset by obligations in its outturns, as ``owed_for`` computes them."""
-    outturn = owed_for(books, place, change, row.amount, row.creditor)
-    is_exempt = row.is_outturn or _is_entitled(books, place, row)
+    outturn = owed_for(books, block, change, row.amount, row.creditor)
+    is_exempt = row.is_outturn or _is_entitled(books, block, row)
     set_amount(books, identifier, row, outturn.pop(change.asset, 0))
     for asset, amount in outturn.items():
         terms = row.cause, row.reference, row.customer
-        owe(books, place, row.debtor, row.creditor, asset, amount, *terms, secures=row.secures, is_outturn=is_exempt)
+        owe(books, block, row.debtor, row.creditor, asset, amount, *terms, secures=row.secures, is_outturn=is_exempt)
 
 
-def _is_entitled(books: Books, place: BlockContext, row: Obligation) -> bool:
+def _is_entitled(books: Books, block: BlockContext, row: Obligation) -> bool:
     """Return whether the creditor may hold the owed asset. Only then is it exempt from the holder rules of the
     outturns.
     """
     try:
-        require_entitled(books, place, row.asset, row.debtor, row.creditor)
+        require_entitled(books, block, row.asset, row.debtor, row.creditor)
     except Refused:
         return False
     return True
 
 
-def _restart_queue(books: Books, place: BlockContext, change: Change, key: bytes, row: Collection) -> None:
+def _restart_queue(books: Books, block: BlockContext, change: Change, key: bytes, row: Collection) -> None:
     """Restart the collection of a debtor's queue after a reorganisation, and reserve the debtor's new units.
 
     An unfinished pass is dropped, because its sums are in old units.
     """
     if row.asset == change.asset:
         queue = replace(row, rounds=0, after=b"", distribution=())
-        collect_at(books, collection_id(row.debtor, row.asset), queue, place.time_ms)
+        collect_at(books, collection_id(row.debtor, row.asset), queue, block.time_ms)
         reserve(books, row.debtor, row.asset)
 
 

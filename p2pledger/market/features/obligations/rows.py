@@ -169,7 +169,7 @@ def is_retained(books: Books, row: Obligation) -> bool:
 
 def owe(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     debtor: bytes,
     creditor: bytes,
     asset: bytes,
@@ -195,42 +195,42 @@ def owe(
     identifier = obligation_id(debtor, creditor, asset, cause, reference)
     if customer:  # The debtor sees the identifier, and must not be able to test it against a list of customers.
         identifier = object_id(
-            DOMAIN, identifier, place.height.to_bytes(8, "big") + encode_big_integer(queue.next_number)
+            DOMAIN, identifier, block.height.to_bytes(8, "big") + encode_big_integer(queue.next_number)
         )
     row = obligation(books, identifier)
     if row is None:
         held = queue.held + (cause is DebtCause.HELD)
         books.put(Collection, key, replace(queue, count=queue.count + 1, held=held, next_number=queue.next_number + 1))
-        row = Obligation(debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"")
+        row = Obligation(debtor, creditor, asset, cause, reference, customer, block.time_ms, queue.next_number, b"")
         is_internal = not customer and same_party(books, debtor, creditor) and not is_program(books, creditor)
         row = replace(row, secures=secures, is_internal=is_internal)
         books.put(OwedBy, row.queue_key, OwedBy(identifier))
         books.put(OwedTo, OwedTo.key(creditor, asset, identifier), OwedTo())
     else:
-        row = claim_income(books, place, identifier, row)
-    if (is_outturn or books.is_reorganising) and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-        since_ms = min(row.since_ms, old_units_until_ms(books, asset, place.time_ms))
+        row = claim_income(books, block, identifier, row)
+    if (is_outturn or books.is_reorganising) and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        since_ms = min(row.since_ms, old_units_until_ms(books, asset, block.time_ms))
         row = replace(row, is_outturn=row.is_outturn or is_outturn, since_ms=since_ms)
     _change_amount(books, identifier, row, amount)
     reserve(books, debtor, asset)
     # Unlike ``wake``, this moves the task behind the next batch of a corporate action, whose holders rank equally.
-    collect_at(books, collection_id(debtor, asset), replace(queue_of(books, debtor, asset), rounds=0), place.time_ms)
+    collect_at(books, collection_id(debtor, asset), replace(queue_of(books, debtor, asset), rounds=0), block.time_ms)
 
 
-def claim_income(books: Books, place: BlockContext, identifier: bytes, row: Obligation) -> Obligation:
+def claim_income(books: Books, block: BlockContext, identifier: bytes, row: Obligation) -> Obligation:
     """Note a market claim for each record date over which the units were owed, and return the updated obligation.
 
     The creditor would have earned that income. Call this before changing a debt that may be in a security. A debt with
     the cause HELD brings no claims, because a confidential pool distributes all of its income anyway, and RSCoin notes
     bear no interest.
     """
-    noted_ms, until_ms = max(row.since_ms, row.noted_ms), old_units_until_ms(books, row.asset, place.time_ms)
+    noted_ms, until_ms = max(row.since_ms, row.noted_ms), old_units_until_ms(books, row.asset, block.time_ms)
     for each in () if row.cause is DebtCause.HELD else open_actions_of(books, row.asset):
         action = require_action(books, each)
         if action.terms.kind is not ActionKind.REDEMPTION and noted_ms < action.record_ms <= until_ms:
             claim = MarketClaim(row.debtor, row.creditor, min(row.amount, U64_MAX))  # No more units can exist.
             books.put(MarketClaim, MarketClaim.key(identifier, bytes(4), each), claim)
-            schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, identifier)
+            schedule(books, max(action.pay_ms, block.time_ms), DueKind.PAY_CLAIMS, identifier)
             row = replace(row, noted_ms=until_ms)
             books.put(Obligation, Obligation.key(identifier), row)
     return row
@@ -268,19 +268,19 @@ def end_retention(books: Books, identifier: bytes, row: Obligation) -> Obligatio
     return row
 
 
-def release_retained(books: Books, place: BlockContext, ended: Obligation) -> None:
+def release_retained(books: Books, block: BlockContext, ended: Obligation) -> None:
     """After a close-out's debt has been reduced, reserve and collect what its creditor has retained for it.
 
     Only the debtor's first claims are searched. Any others are collected at their next retry.
     """
-    if not place.has(Gate.CLOSE_OUT_VALUES) or ended.cause not in (DebtCause.CONTRACT, DebtCause.REPO):
+    if not block.has(Gate.CLOSE_OUT_VALUES) or ended.cause not in (DebtCause.CONTRACT, DebtCause.REPO):
         return
     for key, _ in list(islice(books.rows(OwedTo, OwedTo.prefix(ended.debtor)), _MAX_SEARCHED_CLAIMS)):
         row = listed(books, identifier := key[49:81])
         if row.secures and row.reference == ended.reference and not is_retained(books, row):
             end_retention(books, identifier, row)
             reserve(books, row.debtor, row.asset)
-            wake(books, place, row.debtor, row.asset)
+            wake(books, block, row.debtor, row.asset)
 
 
 def _change_amount(books: Books, identifier: bytes, row: Obligation, change: int) -> None:

@@ -44,12 +44,12 @@ def _require_own_debt(row: Obligation) -> None:
         raise Refused(Reason.BAD_OBLIGATION, rule="its money is held for the creditor")
 
 
-def _require_unordered(books: Books, place: BlockContext, row: Obligation) -> None:
+def _require_unordered(books: Books, block: BlockContext, row: Obligation) -> None:
     """Refuse to waive a claim while a regulatory order covers its creditor in that asset: it may take the proceeds."""
     for account in filter(None, (row.creditor, row.customer)):
         for identifier in orders.orders_over(books, row.asset, account):
             order = books.row(orders.OrderRow, identifier)
-            if order is not None and order.stands_at(place.time_ms):
+            if order is not None and order.stands_at(block.time_ms):
                 raise Refused(Reason.ORDER_STOPS, rule=orders.name_over(books, account, identifier))
 
 
@@ -68,9 +68,9 @@ class PayObligationRule:
     def must_sign(self, books: Books, operation: PayObligation) -> Iterator[bytes]:
         yield operation.source
 
-    def execute(self, books: Books, operation: PayObligation, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PayObligation, block: BlockContext) -> None:
         source, amount = operation.source, operation.amount
-        permissions.require(books, place, source, operation.code, asset=operation.asset, amount=amount)
+        permissions.require(books, block, source, operation.code, asset=operation.asset, amount=amount)
         row = obligation(books, operation.obligation)
         if row is None or not same_party(books, source, row.debtor):
             raise Refused(Reason.UNKNOWN_OBLIGATION)
@@ -78,7 +78,7 @@ class PayObligationRule:
         _require_own_debt(row)
         if source == row.creditor:
             raise Refused(Reason.SAME_ACCOUNT)
-        pay(books, place, operation.obligation, source, amount, operation.code)
+        pay(books, block, operation.obligation, source, amount, operation.code)
 
 
 class SetOffObligationsRule:
@@ -96,19 +96,19 @@ class SetOffObligationsRule:
     def must_sign(self, books: Books, operation: SetOffObligations) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetOffObligations, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetOffObligations, block: BlockContext) -> None:
         one, other = (self._own(books, operation.by, each) for each in (operation.obligation, operation.against))
         amount = min(one.amount, other.amount)
-        permissions.require(books, place, operation.by, operation.code, asset=one.asset, amount=amount)
+        permissions.require(books, block, operation.by, operation.code, asset=one.asset, amount=amount)
         if (one.debtor, one.creditor, one.asset) != (other.creditor, other.debtor, other.asset):
             raise Refused(Reason.BAD_OBLIGATION, rule="they are not mutual debts in one asset")
         if one.customer or other.customer:
             raise Refused(Reason.BAD_OBLIGATION, rule="a customer's claim cannot be set off")
         for identifier, row in ((operation.obligation, one), (operation.against, other)):
             _require_own_debt(row)
-            _require_unordered(books, place, row)
-            reduce(books, identifier, claim_income(books, place, identifier, row), amount)
-            release_retained(books, place, row)
+            _require_unordered(books, block, row)
+            reduce(books, identifier, claim_income(books, block, identifier, row), amount)
+            release_retained(books, block, row)
 
     def _own(self, books: Books, account: bytes, identifier: bytes) -> Obligation:
         row = obligation(books, identifier)
@@ -131,22 +131,22 @@ class WriteOffObligationRule:
     def must_sign(self, books: Books, operation: WriteOffObligation) -> Iterator[bytes]:
         yield from filter(None, (operation.creditor, operation.customer))
 
-    def execute(self, books: Books, operation: WriteOffObligation, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: WriteOffObligation, block: BlockContext) -> None:
         amount = operation.amount
-        permissions.require(books, place, operation.creditor, operation.code, asset=operation.asset, amount=amount)
+        permissions.require(books, block, operation.creditor, operation.code, asset=operation.asset, amount=amount)
         row = obligation(books, operation.obligation)
         if row is None or row.creditor != operation.creditor:
             raise Refused(Reason.UNKNOWN_OBLIGATION)
         _require_part(row, operation.asset, amount)
         if row.customer != operation.customer:
             raise Refused(Reason.BAD_OBLIGATION, rule="the customer is not its beneficiary")
-        _require_unordered(books, place, row)
-        reduce(books, operation.obligation, claim_income(books, place, operation.obligation, row), amount)
-        release_retained(books, place, row)
+        _require_unordered(books, block, row)
+        reduce(books, operation.obligation, claim_income(books, block, operation.obligation, row), amount)
+        release_retained(books, block, row)
         if row.cause is DebtCause.CLEARING:
             note_write_off(books, operation.obligation, amount)
         elif row.cause is DebtCause.HELD:
-            release_held(books, place, operation.obligation, row, amount)
+            release_held(books, block, operation.obligation, row, amount)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

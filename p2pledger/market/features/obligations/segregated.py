@@ -21,24 +21,24 @@ from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.obligations import WriteOffObligation
 
 
-def pay_or_owe(books: Books, place: BlockContext, payment: Movement, reference: bytes) -> None:
+def pay_or_owe(books: Books, block: BlockContext, payment: Movement, reference: bytes) -> None:
     """Pay money that is held for the target, or owe it while a guard refuses. ``reference`` names its origin."""
     payer, beneficiary, money = payment.source, payment.target, payment.asset
     assert payer is not None, "a payment has a payer"
     assert beneficiary is not None, "a payment has a beneficiary"
-    if not place.has(Gate.SEGREGATED_ASSETS) or payer == beneficiary or _is_allowed(books, place, payment, beneficiary):
-        move(books, place, payment)
+    if not block.has(Gate.SEGREGATED_ASSETS) or payer == beneficiary or _is_allowed(books, block, payment, beneficiary):
+        move(books, block, payment)
         return
     identifier = obligation_id(payer, beneficiary, money, DebtCause.HELD, reference)
-    owe(books, place, payer, beneficiary, money, payment.amount, DebtCause.HELD, reference)
+    owe(books, block, payer, beneficiary, money, payment.amount, DebtCause.HELD, reference)
     purpose = Purpose(books.row(Obligation, Obligation.key(identifier)), identifier)
-    force(books, place, replace(payment, target=payer, target_spot=held_spot(identifier), purpose=purpose))
+    force(books, block, replace(payment, target=payer, target_spot=held_spot(identifier), purpose=purpose))
 
 
-def _is_allowed(books: Books, place: BlockContext, payment: Movement, beneficiary: bytes) -> bool:
+def _is_allowed(books: Books, block: BlockContext, payment: Movement, beneficiary: bytes) -> bool:
     require_account(books, beneficiary)
     try:
-        require_movable(books, place, payment, has_prior_right=True)
+        require_movable(books, block, payment, has_prior_right=True)
     except Refused:
         if books.is_deferred:  # The guards have no answer yet.
             raise
@@ -46,9 +46,9 @@ def _is_allowed(books: Books, place: BlockContext, payment: Movement, beneficiar
     return True
 
 
-def release_held(books: Books, place: BlockContext, identifier: bytes, row: Obligation, amount: int) -> None:
+def release_held(books: Books, block: BlockContext, identifier: bytes, row: Obligation, amount: int) -> None:
     """Return held money to the payer after its beneficiary has waived it. A pool gets it as income to distribute."""
     route, purpose = (row.debtor, held_spot(identifier), row.debtor, FREE_SPOT), Purpose(row, identifier)
-    move(books, place, Movement(row.asset, *route, amount, Cause.RETURN, WriteOffObligation.code, purpose))
+    move(books, block, Movement(row.asset, *route, amount, Cause.RETURN, WriteOffObligation.code, purpose))
     if asset := pooled_asset(row.debtor):
-        add_collected(books, place, asset, row.asset, amount)
+        add_collected(books, block, asset, row.asset, amount)

@@ -86,7 +86,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                 sentence, is_due = sentence + ", to be returned when the debt that it secures has ended", False
             elif row.cause is DebtCause.HELD:
                 sentence, is_due = sentence + ", to be paid as soon as the creditor may receive it", False
-            elif lapse_of(read.books, read.place, row.asset):
+            elif lapse_of(read.books, read.block, row.asset):
                 sentence, is_due = sentence + ", to be valued when the depository publishes their last price", False
             if number == _MAX_TASKS:
                 sentence += "; `p2pledger market obligation list` lists the others"

@@ -46,7 +46,7 @@ def _require(condition: object, rule: str) -> None:
         raise Refused(Reason.BAD_OFFERING, rule=rule)
 
 
-def require_sound_offering(books: Books, place: BlockContext, terms: OpenOffering) -> None:
+def require_sound_offering(books: Books, block: BlockContext, terms: OpenOffering) -> None:
     require_amount(terms.quantity)
     require_no_overflow(terms.quantity, terms.over_allotment)
     security, money = require_asset(books, terms.security), require_asset(books, terms.money)
@@ -54,7 +54,7 @@ def require_sound_offering(books: Books, place: BlockContext, terms: OpenOfferin
     _require(money.kind is AssetKind.MONEY, "money is not money")
     if not same_party(books, terms.by, security.issuer):
         raise Refused(Reason.NOT_PERMITTED, rule="only the issuer offers a security")
-    if not place.time_ms < terms.closes_ms <= place.time_ms + MAX_OPEN_MS:
+    if not block.time_ms < terms.closes_ms <= block.time_ms + MAX_OPEN_MS:
         raise Refused(Reason.WRONG_TIME, rule="the close is within 366 days")
     if terms.cut_off_ms > terms.closes_ms:
         raise Refused(Reason.WRONG_TIME, rule="the cut-off for withdrawals is after the close")
@@ -127,44 +127,44 @@ def require_outsider(books: Books, terms: OpenOffering, account: bytes, *, is_ca
             raise Refused(Reason.RELATED_PARTY, rule="its sponsor or custodian is an insider")
 
 
-def _require_unordered(books: Books, place: BlockContext, identifier: bytes, asset: bytes, account: bytes) -> None:
+def _require_unordered(books: Books, block: BlockContext, identifier: bytes, asset: bytes, account: bytes) -> None:
     """Refuse if a regulatory order holds or waits for the units that an account has set aside for an offering.
 
     Otherwise the offering's prior right to these units would bypass the order.
     """
     spot = spot_of(identifier)
-    if held := holds_on(books, place, asset, account, spot):
+    if held := holds_on(books, block, asset, account, spot):
         raise Refused(Reason.ORDER_STOPS, rule=name_of(held[0].order))
     if spot in attached_to(books, asset, account):
         raise Refused(Reason.ORDER_STOPS)
 
 
-def require_issuer_can_deliver(books: Books, place: BlockContext, identifier: bytes, terms: OpenOffering) -> None:
+def require_issuer_can_deliver(books: Books, block: BlockContext, identifier: bytes, terms: OpenOffering) -> None:
     require_unexpelled(books, [terms.by])
     if require_asset(books, terms.security).flags & (AssetFlag.INACTIVE | AssetFlag.MATURED):
         raise Refused(Reason.INACTIVE, rule=f"status of {asset_text(terms.security)}")
     require_usable(books, terms.money)
-    _require_unordered(books, place, identifier, terms.security, terms.by)
+    _require_unordered(books, block, identifier, terms.security, terms.by)
 
 
 def require_eligible(
-    books: Books, place: BlockContext, identifier: bytes, terms: OpenOffering, subscription: Subscription, quantity: int
+    books: Books, block: BlockContext, identifier: bytes, terms: OpenOffering, subscription: Subscription, quantity: int
 ) -> None:
     """Refuse an investor, whose money is set aside, unless it could receive this quantity and pay for it now."""
     account = subscription.account
     require_unexpelled(books, [account])
     for topic in terms.required:
-        if claim_of(books, place, holder_of(books, account), topic) is None:
+        if claim_of(books, block, holder_of(books, account), topic) is None:
             raise Refused(Reason.INELIGIBLE, rule=f"offering: {topic}")
-    _require_unordered(books, place, identifier, terms.money, account)
+    _require_unordered(books, block, identifier, terms.money, account)
     has_rate = terms.method.is_by_rate and any(rank for rank, _ in subscription.bids)
     opened_by = OpenOffering if campaign_of(books, identifier) is None else OpenCampaign
     consents = {account: (BidRate if has_rate else Subscribe).code, terms.by: opened_by.code}
     # The amounts were checked with each bid, which binds the investor.
-    check_trade(books, place, Trade(sale_legs(terms.by, account, terms.security, 0, terms.money, 0), consents))
+    check_trade(books, block, Trade(sale_legs(terms.by, account, terms.security, 0, terms.money, 0), consents))
     delivery = Movement(terms.security, terms.by, spot_of(identifier), account, FREE_SPOT, quantity, Cause.OWNER, 0)
     for side in (terms.by, account):
-        ask_guards(books, place, delivery, side)
+        ask_guards(books, block, delivery, side)
 
 
 def refusal_text(refusal: Refused) -> str:

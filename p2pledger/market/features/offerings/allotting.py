@@ -72,48 +72,48 @@ _DELIVERY_COST: Final = 4
 _RETRY_MS: Final = 60_000
 
 
-def advance_offering(books: Books, place: BlockContext, reference: bytes) -> int:
+def advance_offering(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: does the next page of an offering's present phase."""
     row = require_offering(books, reference)
-    return 1 + _PHASES[row.status](books, place, reference, row)
+    return 1 + _PHASES[row.status](books, block, reference, row)
 
 
-def _close(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+def _close(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:
     if is_hit(books, row.terms.closes_ms):
-        terms = replace(row.terms, closes_ms=place.time_ms + DAY_MS)
+        terms = replace(row.terms, closes_ms=block.time_ms + DAY_MS)
         proceed(books, identifier, replace(row, terms=terms), Status.OPEN, terms.closes_ms)
         return 0
     if require_asset(books, row.terms.security).flags & AssetFlag.CLOSED:
         # A reorganisation waits for running allotments, so new ones must not keep it waiting.
-        proceed(books, identifier, row, Status.OPEN, place.time_ms + _RETRY_MS)
+        proceed(books, identifier, row, Status.OPEN, block.time_ms + _RETRY_MS)
         return 0
     try:
-        admission.require_issuer_can_deliver(books, place, identifier, row.terms)
+        admission.require_issuer_can_deliver(books, block, identifier, row.terms)
     except Refused as refusal:
-        wind_up(books, place, identifier, row, Status.FAILED, admission.refusal_text(refusal))
+        wind_up(books, block, identifier, row, Status.FAILED, admission.refusal_text(refusal))
     else:
-        proceed(books, identifier, replace(row, newcomers=0), Status.SCREENING, place.time_ms)
+        proceed(books, identifier, replace(row, newcomers=0), Status.SCREENING, block.time_ms)
     return 0
 
 
-def _screen(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+def _screen(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:
     terms, page = row.terms, list(islice(subscriptions(books, identifier, row.cursor), PAGE))
     for number, each in page:
         try:
-            admission.require_eligible(books, place, identifier, terms, each, each.quantity)
+            admission.require_eligible(books, block, identifier, terms, each, each.quantity)
             is_new = is_newcomer(books, terms.security, holder_of(books, each.account), row.newcomers)
         except Refused as refusal:
-            take_out(books, place, identifier, terms.money, each)
+            take_out(books, block, identifier, terms.money, each)
             excluded = replace(each, result=Result.EXCLUDED, reason=admission.refusal_text(refusal))
             put_subscription(books, identifier, number, excluded)
             row = replace(row, cursor=number, subscribers=row.subscribers - 1, demand=row.demand - each.quantity)
         else:
             row = replace(row, cursor=number, newcomers=row.newcomers + is_new)
-    proceed(books, identifier, row, Status.SCREENING if len(page) == PAGE else Status.CLEARING, place.time_ms)
+    proceed(books, identifier, row, Status.SCREENING if len(page) == PAGE else Status.CLEARING, block.time_ms)
     return len(page)
 
 
-def _clear(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+def _clear(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:
     terms, clearing = row.terms, row.clearing
     supply = terms.quantity - terms.quantity % step_of(books, terms)
     page = list(islice(books.rows(BidLevel, BidLevel.prefix(identifier)), PAGE))
@@ -122,7 +122,7 @@ def _clear(books: Books, place: BlockContext, identifier: bytes, row: OfferingRo
         if (before := clearing.before + clearing.demand) < supply:
             clearing = Clearing(int.from_bytes(key[33:41], "big"), before, level.demand)
     if len(page) == PAGE:
-        proceed(books, identifier, replace(row, clearing=clearing), Status.CLEARING, place.time_ms)
+        proceed(books, identifier, replace(row, clearing=clearing), Status.CLEARING, block.time_ms)
         return len(page) // 4
 
     clearing = replace(clearing, pool=min(clearing.demand, supply - clearing.before))
@@ -135,11 +135,11 @@ def _clear(books: Books, place: BlockContext, identifier: bytes, row: OfferingRo
     price, per_hundred = price_at(terms, clearing.rank)
     cleared = replace(row, clearing=clearing, price=price, per_hundred=per_hundred)
     if reason := _shortfall(books, identifier, cleared):
-        wind_up(books, place, identifier, row, Status.FAILED, reason)
+        wind_up(books, block, identifier, row, Status.FAILED, reason)
     elif clearing.is_drawn:
-        proceed(books, identifier, cleared, Status.DRAWING, place.time_ms + REVEAL_MS)
+        proceed(books, identifier, cleared, Status.DRAWING, block.time_ms + REVEAL_MS)
     else:
-        proceed(books, identifier, cleared, Status.RANKING, place.time_ms)
+        proceed(books, identifier, cleared, Status.RANKING, block.time_ms)
     return len(page) // 4
 
 
@@ -157,10 +157,10 @@ def _shortfall(books: Books, identifier: bytes, row: OfferingRow) -> str:
     return ""
 
 
-def _miss_secret(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
-    if not extend_after_outage(books, place, identifier, row):
+def _miss_secret(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+    if not extend_after_outage(books, block, identifier, row):
         who = "witness" if row.secrets else "issuer"
-        wind_up(books, place, identifier, row, Status.FAILED, f"the {who} withheld its secret")
+        wind_up(books, block, identifier, row, Status.FAILED, f"the {who} withheld its secret")
     return 0
 
 
@@ -186,7 +186,7 @@ def _shares(row: OfferingRow, subscription: Subscription, step: int) -> tuple[in
     return full, *allotment.share_rounded_down(asked, pool, demand, step), rounded
 
 
-def _rank(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+def _rank(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:
     clearing, step = row.clearing, step_of(books, row.terms)
     page = list(islice(subscriptions(books, identifier, row.cursor), PAGE))
     for number, each in page:
@@ -200,13 +200,13 @@ def _rank(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow
             clearing = replace(clearing, rounded_down=clearing.rounded_down + down, rounded=clearing.rounded + rounded)
         books.put(QueueEntry, QueueEntry.key(identifier, score, number_key(number)), QueueEntry())
     if len(page) == PAGE:
-        proceed(books, identifier, replace(row, clearing=clearing, cursor=page[-1][0]), Status.RANKING, place.time_ms)
+        proceed(books, identifier, replace(row, clearing=clearing, cursor=page[-1][0]), Status.RANKING, block.time_ms)
         return len(page) // 2
     if row.terms.over_allotment and clearing.pool <= clearing.rounded <= clearing.pool + row.terms.over_allotment:
         clearing = replace(clearing, is_rounded=True)
     elif not clearing.is_drawn:
         clearing = replace(clearing, extras=(clearing.pool - clearing.rounded_down) // step)
-    proceed(books, identifier, replace(row, clearing=clearing), Status.DELIVERING, place.time_ms)
+    proceed(books, identifier, replace(row, clearing=clearing), Status.DELIVERING, block.time_ms)
     return len(page) // 2
 
 
@@ -219,7 +219,7 @@ def _award(row: OfferingRow, subscription: Subscription, step: int) -> int:
     return full + (rounded if row.clearing.is_rounded else down + step * has_extra)
 
 
-def _deliver(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+def _deliver(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:
     terms, step = row.terms, step_of(books, row.terms)
     is_campaign = campaign_of(books, identifier) is not None
     page = [key for key, _ in islice(books.rows(QueueEntry, QueueEntry.prefix(identifier)), PAGE)]
@@ -232,7 +232,7 @@ def _deliver(books: Books, place: BlockContext, identifier: bytes, row: Offering
         if each.awarded:
             mark, paid = books.savepoint(), cost(books, terms, [(each.awarded, row.price, row.per_hundred)])
             try:
-                _exchange(books, place, identifier, terms, each, paid)
+                _exchange(books, block, identifier, terms, each, paid)
             except Refused as refusal:
                 books.roll_back_to(mark)
                 each = replace(each, result=Result.FORFEITED, reason=admission.refusal_text(refusal))
@@ -241,48 +241,48 @@ def _deliver(books: Books, place: BlockContext, identifier: bytes, row: Offering
                 row = replace(row, sold=row.sold + each.awarded, raised=min(row.raised + paid, U64_MAX))
         put_subscription(books, identifier, number, each)
         involve(books, identifier, each.account, is_campaign and each.paid > 0)
-        free_all(books, place, terms.money, each.account, spot_of(identifier))
+        free_all(books, block, terms.money, each.account, spot_of(identifier))
     if len(page) == PAGE:
-        proceed(books, identifier, row, Status.DELIVERING, place.time_ms)
+        proceed(books, identifier, row, Status.DELIVERING, block.time_ms)
         return _DELIVERY_COST * len(page)
-    free_all(books, place, terms.security, terms.by, spot_of(identifier))
+    free_all(books, block, terms.security, terms.by, spot_of(identifier))
     if not row.sold:
-        finish(books, place, identifier, replace(row, outcome=Status.FAILED, reason="no award could be delivered"))
+        finish(books, block, identifier, replace(row, outcome=Status.FAILED, reason="no award could be delivered"))
     elif is_campaign:
-        begin_milestones(books, place, identifier, row)
+        begin_milestones(books, block, identifier, row)
     else:
-        finish(books, place, identifier, replace(row, outcome=Status.ALLOTTED))
+        finish(books, block, identifier, replace(row, outcome=Status.ALLOTTED))
     return _DELIVERY_COST * len(page)
 
 
 def _exchange(
-    books: Books, place: BlockContext, identifier: bytes, terms: OpenOffering, subscription: Subscription, paid: int
+    books: Books, block: BlockContext, identifier: bytes, terms: OpenOffering, subscription: Subscription, paid: int
 ) -> None:
     """Deliver allotted units against payment, or refuse. The investor's eligibility may have changed since the
     screening.
     """
     account, quantity, spot = subscription.account, subscription.awarded, spot_of(identifier)
-    admission.require_issuer_can_deliver(books, place, identifier, terms)
-    admission.require_eligible(books, place, identifier, terms, subscription, quantity)
+    admission.require_issuer_can_deliver(books, block, identifier, terms)
+    admission.require_eligible(books, block, identifier, terms, subscription, quantity)
     securities_to = money_to = FREE_SPOT
     if (campaign := campaign_of(books, identifier)) is not None:
         is_locked = is_lead(books, campaign, account)
         securities_to, money_to = lead_spot_of(identifier) if is_locked else FREE_SPOT, spot
         add_backer(books, identifier, campaign, account if is_locked else b"")
-    move(books, place, Movement(terms.money, account, spot, terms.by, money_to, paid, Cause.OWNER, 0))
-    move(books, place, Movement(terms.security, terms.by, spot, account, securities_to, quantity, Cause.OWNER, 0))
+    move(books, block, Movement(terms.money, account, spot, terms.by, money_to, paid, Cause.OWNER, 0))
+    move(books, block, Movement(terms.security, terms.by, spot, account, securities_to, quantity, Cause.OWNER, 0))
 
 
-def _refund(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+def _refund(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:
     terms, page = row.terms, list(islice(subscriptions(books, identifier, row.cursor), PAGE))
     for number, each in page:
         if each.result is Result.PENDING:
-            take_out(books, place, identifier, terms.money, each)
+            take_out(books, block, identifier, terms.money, each)
             put_subscription(books, identifier, number, replace(each, result=Result.REFUNDED))
     if len(page) == PAGE:
-        proceed(books, identifier, replace(row, cursor=page[-1][0]), Status.REFUNDING, place.time_ms)
+        proceed(books, identifier, replace(row, cursor=page[-1][0]), Status.REFUNDING, block.time_ms)
     else:
-        finish(books, place, identifier, row)
+        finish(books, block, identifier, row)
     return 2 * len(page)
 
 

@@ -62,11 +62,11 @@ def require_campaign(books: Books, identifier: bytes) -> tuple[OfferingRow, Camp
     return row, campaign
 
 
-def _require_running(place: BlockContext, row: OfferingRow) -> None:
+def _require_running(block: BlockContext, row: OfferingRow) -> None:
     """Refuse unless the campaign is funded and its deadline has not passed, even if that task is still in a backlog."""
     if row.status is not Status.FUNDED:
         raise Refused(Reason.OFFERING_CLOSED, rule=f"the campaign is {row.status.name.lower()}, not funded")
-    if place.time_ms >= row.due_ms:
+    if block.time_ms >= row.due_ms:
         raise Refused(Reason.WRONG_TIME, rule="the deadline has passed")
 
 
@@ -98,7 +98,7 @@ def add_backer(books: Books, identifier: bytes, campaign: CampaignRow, lead_acco
     put_campaign(books, identifier, replace(campaign, backers=campaign.backers + 1))
 
 
-def begin_milestones(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> None:
+def begin_milestones(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> None:
     """Release the upfront part of an allotted campaign's money.
 
     If failed deliveries have left the campaign below its target or without its lead investor, stop it and undo the
@@ -107,25 +107,25 @@ def begin_milestones(books: Books, place: BlockContext, identifier: bytes, row: 
     campaign = require_campaign(books, identifier)[1]
     has_lead = bool(campaign.lead_account) or not campaign.terms.lead
     if has_lead and row.raised >= row.terms.target:
-        _release(books, place, identifier, row, campaign, 0)
+        _release(books, block, identifier, row, campaign, 0)
         return
     put_campaign(books, identifier, replace(campaign, takes_back=True))
     reason = "target missed at delivery" if has_lead else "no lead investor at delivery"
-    proceed(books, identifier, replace(row, outcome=Status.STOPPED, reason=reason), Status.CLOSING, place.time_ms)
+    proceed(books, identifier, replace(row, outcome=Status.STOPPED, reason=reason), Status.CLOSING, block.time_ms)
 
 
 def _release(
-    books: Books, place: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow, operation: int
 ) -> None:
     """Release the money of the milestones reached, and await the next one."""
     terms, released = campaign.terms, released_after(row, campaign, campaign.reached)
     put_campaign(books, identifier, replace(campaign, released=released))
     if campaign.reached == len(terms.milestones):
-        wind_up(books, place, identifier, row, Status.COMPLETED)
+        wind_up(books, block, identifier, row, Status.COMPLETED)
     else:
         due_ms = terms.milestones[campaign.reached].due_ms  # Only an outage or a backlog can have passed it.
-        proceed(books, identifier, row, Status.FUNDED, due_ms if due_ms > place.time_ms else place.time_ms + DAY_MS)
-    free(books, place, terms.money, terms.by, spot_of(identifier), released - campaign.released, operation)
+        proceed(books, identifier, row, Status.FUNDED, due_ms if due_ms > block.time_ms else block.time_ms + DAY_MS)
+    free(books, block, terms.money, terms.by, spot_of(identifier), released - campaign.released, operation)
 
 
 class ReportMilestoneRule:
@@ -141,21 +141,21 @@ class ReportMilestoneRule:
     def must_sign(self, books: Books, operation: ReportMilestone) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ReportMilestone, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ReportMilestone, block: BlockContext) -> None:
         identifier, (row, campaign) = operation.campaign, require_campaign(books, operation.campaign)
-        permissions.require(books, place, operation.by, operation.code, asset=row.terms.money)
+        permissions.require(books, block, operation.by, operation.code, asset=row.terms.money)
         if operation.by != row.terms.by:
             raise Refused(Reason.NOT_PERMITTED, rule="only the issuer reports")
-        _require_running(place, row)
+        _require_running(block, row)
         if campaign.open_report is not None:
             raise Refused(Reason.BAD_MILESTONE, rule="a report is under vote")
         if operation.milestone != campaign.reached + 1:
             raise Refused(Reason.BAD_MILESTONE, rule=f"the next milestone is {campaign.reached + 1}")
         if any(each.document == operation.report for each in campaign.reports):
             raise Refused(Reason.BAD_MILESTONE, rule="this report was filed before")
-        report = Report(operation.milestone, operation.report, place.time_ms)
+        report = Report(operation.milestone, operation.report, block.time_ms)
         put_campaign(books, identifier, replace(campaign, reports=(*campaign.reports, report)))
-        proceed(books, identifier, row, Status.FUNDED, place.time_ms + campaign.terms.voting_days * DAY_MS)
+        proceed(books, identifier, row, Status.FUNDED, block.time_ms + campaign.terms.voting_days * DAY_MS)
 
 
 class VoteInCampaignRule:
@@ -173,13 +173,13 @@ class VoteInCampaignRule:
     def must_sign(self, books: Books, operation: VoteInCampaign) -> Iterator[bytes]:
         yield operation.investor
 
-    def execute(self, books: Books, operation: VoteInCampaign, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: VoteInCampaign, block: BlockContext) -> None:
         identifier, (row, campaign) = operation.campaign, require_campaign(books, operation.campaign)
-        permissions.require(books, place, operation.investor, operation.code, asset=row.terms.money)
+        permissions.require(books, block, operation.investor, operation.code, asset=row.terms.money)
         # Sponsors and custodians were checked at the subscription. A later change must not cost an investor its vote.
         require_outsider(books, row.terms, operation.investor, is_campaign=False)
         number, subscription = require_subscription(books, identifier, operation.investor)
-        _require_running(place, row)
+        _require_running(block, row)
         _require_stake(subscription)
         if operation.report or operation.verdict in (Verdict.RELEASE, Verdict.REJECT):
             if campaign.open_report is None:
@@ -190,7 +190,7 @@ class VoteInCampaignRule:
         campaign = _counted(campaign, operation.verdict, subscription.paid, 1)
         voted = replace(subscription, verdict=operation.verdict, round=len(campaign.reports))
         put_subscription(books, identifier, number, voted)
-        _store_votes(books, place, identifier, row, campaign, operation.code)
+        _store_votes(books, block, identifier, row, campaign, operation.code)
 
 
 class LeaveCampaignRule:
@@ -208,14 +208,14 @@ class LeaveCampaignRule:
     def must_sign(self, books: Books, operation: LeaveCampaign) -> Iterator[bytes]:
         yield operation.investor
 
-    def execute(self, books: Books, operation: LeaveCampaign, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: LeaveCampaign, block: BlockContext) -> None:
         identifier, (row, campaign) = operation.campaign, require_campaign(books, operation.campaign)
-        permissions.require(books, place, operation.investor, operation.code, asset=row.terms.money)
+        permissions.require(books, block, operation.investor, operation.code, asset=row.terms.money)
         number, stake = require_subscription(books, identifier, operation.investor)
         if row.status is Status.RETURNING:
-            _settle_claim(books, place, operation, row, campaign, number, stake)
+            _settle_claim(books, block, operation, row, campaign, number, stake)
             return
-        _require_running(place, row)
+        _require_running(block, row)
         _require_stake(stake)
         if operation.keep:
             raise Refused(Reason.NOT_SUBSCRIBED, rule="no repayment is withheld")
@@ -224,7 +224,7 @@ class LeaveCampaignRule:
         if stake.account == campaign.lead_account:
             raise Refused(Reason.SUBSCRIPTION_BINDING, rule="the lead investor's stake is locked")
         claim = with_claim(row, campaign, stake, stake.paid * campaign.rest(row) // campaign.stakes(row))
-        campaign, repaid = repay(books, place, identifier, row, campaign, claim, operation.code)
+        campaign, repaid = repay(books, block, identifier, row, campaign, claim, operation.code)
         if repaid.withheld:
             raise Refused(Reason.INSUFFICIENT_FREE, rule="the securities to return are not all free")
         put_subscription(books, identifier, number, replace(repaid, has_left=True, verdict=Verdict.ABSTAIN))
@@ -232,12 +232,12 @@ class LeaveCampaignRule:
         campaign = _counted(campaign, campaign.verdict_of(stake), -stake.paid, -1)
         left, left_with = campaign.left + stake.paid, campaign.left_with + claim.withheld
         campaign = replace(campaign, backers=campaign.backers - 1, left=left, left_with=left_with)
-        _store_votes(books, place, identifier, row, campaign, operation.code)
+        _store_votes(books, block, identifier, row, campaign, operation.code)
 
 
 def _settle_claim(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     operation: LeaveCampaign,
     row: OfferingRow,
     campaign: CampaignRow,
@@ -250,11 +250,11 @@ def _settle_claim(
     if operation.keep:
         if require_account(books, claim.account).flags & AccountFlag.ORDERED:
             raise Refused(Reason.NOT_PERMITTED, rule="an account under a regulatory order cannot waive a repayment")
-        free(books, place, terms.money, terms.by, spot_of(identifier), claim.withheld, operation.code)
+        free(books, block, terms.money, terms.by, spot_of(identifier), claim.withheld, operation.code)
         campaign = replace(campaign, waived=campaign.waived + claim.withheld)
         repaid = replace(claim, withheld=0, unreturned=0)
     else:
-        campaign, repaid = repay(books, place, identifier, row, campaign, claim, operation.code)
+        campaign, repaid = repay(books, block, identifier, row, campaign, claim, operation.code)
         if repaid.withheld == claim.withheld:
             raise Refused(Reason.INSUFFICIENT_FREE, rule="none of the securities to return are free")
     put_subscription(books, identifier, number, repaid)
@@ -262,7 +262,7 @@ def _settle_claim(
     campaign = replace(campaign, claims=campaign.claims - (not repaid.withheld))
     put_campaign(books, identifier, campaign)
     if not campaign.claims:
-        finish(books, place, identifier, row)
+        finish(books, block, identifier, row)
 
 
 def _require_stake(subscription: Subscription) -> None:
@@ -272,15 +272,15 @@ def _require_stake(subscription: Subscription) -> None:
 
 
 def _store_votes(
-    books: Books, place: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow, operation: int
 ) -> None:
     """Store changed tallies, and carry out a stop or a unanimous release."""
     put_campaign(books, identifier, campaign)
     if not campaign.backers or 2 * campaign.to_stop.stake > campaign.stakes(row):
         put_campaign(books, identifier, replace(campaign, takes_back=True))
-        wind_up(books, place, identifier, row, Status.STOPPED, "stopped by the investors")
+        wind_up(books, block, identifier, row, Status.STOPPED, "stopped by the investors")
     elif (report := campaign.open_report) is not None and report.in_favour.voters == campaign.backers:
-        _decide(books, place, identifier, row, campaign, operation)
+        _decide(books, block, identifier, row, campaign, operation)
 
 
 def _counted(campaign: CampaignRow, verdict: Verdict, stake: int, voters: int) -> CampaignRow:
@@ -303,56 +303,56 @@ def _is_approved(row: OfferingRow, campaign: CampaignRow, report: Report) -> boo
     return has_quorum and in_favour.stake > against.stake and in_favour.voters > against.voters
 
 
-def _end_vote(place: BlockContext, row: OfferingRow, campaign: CampaignRow, is_approved: bool) -> CampaignRow:
+def _end_vote(block: BlockContext, row: OfferingRow, campaign: CampaignRow, is_approved: bool) -> CampaignRow:
     *earlier, report = campaign.reports
     against = report.against.plus(campaign.to_stop.stake, campaign.to_stop.voters)
     payout = payout_of(row, campaign, report.milestone) * is_approved
-    report = replace(report, against=against, decided_ms=place.time_ms, is_approved=is_approved, payout=payout)
+    report = replace(report, against=against, decided_ms=block.time_ms, is_approved=is_approved, payout=payout)
     return replace(campaign, reports=(*earlier, report), reached=campaign.reached + is_approved)
 
 
 def _decide(
-    books: Books, place: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow, operation: int
 ) -> None:
     milestone = campaign.reached + 1
-    campaign = _end_vote(place, row, campaign, _is_approved(row, campaign, campaign.reports[-1]))
+    campaign = _end_vote(block, row, campaign, _is_approved(row, campaign, campaign.reports[-1]))
     campaign = replace(campaign, takes_back=campaign.reached != milestone)
     if campaign.reached == milestone:
-        _release(books, place, identifier, row, campaign, operation)
+        _release(books, block, identifier, row, campaign, operation)
         return
     put_campaign(books, identifier, campaign)
     due_ms = campaign.terms.milestones[campaign.reached].due_ms
     planned_end_ms = campaign.reports[-1].filed_ms + campaign.terms.voting_days * DAY_MS
     if row.due_ms == row.extended_ms and planned_end_ms < due_ms:  # The extension has used the time for a new report.
-        due_ms = max(due_ms, place.time_ms + DAY_MS)
-    if place.time_ms >= due_ms or sum(each.milestone == milestone for each in campaign.reports) == MAX_REPORTS:
-        wind_up(books, place, identifier, row, Status.STOPPED, f"milestone {milestone} not approved")
+        due_ms = max(due_ms, block.time_ms + DAY_MS)
+    if block.time_ms >= due_ms or sum(each.milestone == milestone for each in campaign.reports) == MAX_REPORTS:
+        wind_up(books, block, identifier, row, Status.STOPPED, f"milestone {milestone} not approved")
     else:
         proceed(books, identifier, row, Status.FUNDED, due_ms)
 
 
-def advance_campaign(books: Books, place: BlockContext, reference: bytes) -> int:
+def advance_campaign(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends a vote, stops a campaign that has missed a milestone, or does a page of its closing."""
     row, campaign = require_campaign(books, reference)
     if row.status is Status.CLOSING:
-        return _close(books, place, reference, row, campaign)
-    if extend_after_outage(books, place, reference, row):
+        return _close(books, block, reference, row, campaign)
+    if extend_after_outage(books, block, reference, row):
         return 1
     if campaign.open_report is not None:
-        _decide(books, place, reference, row, campaign, 0)
+        _decide(books, block, reference, row, campaign, 0)
     else:
-        wind_up(books, place, reference, row, Status.STOPPED, f"milestone {campaign.reached + 1} missed")
+        wind_up(books, block, reference, row, Status.STOPPED, f"milestone {campaign.reached + 1} missed")
     return 2
 
 
-def _close(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow) -> int:
+def _close(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow) -> int:
     """Share the unreleased money. Rounding the running sum makes the shares add up to it exactly.
 
     It runs a second time if the issuer waives the return of the securities, and then pays the withheld shares.
     """
     rest, stakes = campaign.rest(row), campaign.stakes(row)
     if campaign.open_report is not None:
-        campaign = _end_vote(place, row, campaign, False)
+        campaign = _end_vote(block, row, campaign, False)
     page = list(islice(subscriptions(books, identifier, row.cursor), PAGE))
     for number, each in page:
         if each.stake and (served := campaign.served) < stakes:
@@ -360,7 +360,7 @@ def _close(books: Books, place: BlockContext, identifier: bytes, row: OfferingRo
             campaign = replace(campaign, served=served + each.stake, claims=campaign.claims + bool(each.withheld))
         if each.withheld:
             each = each if campaign.takes_back else replace(each, unreturned=0)
-            campaign, each = repay(books, place, identifier, row, campaign, each, 0)
+            campaign, each = repay(books, block, identifier, row, campaign, each, 0)
             campaign = replace(campaign, claims=campaign.claims - (not each.withheld))
             put_subscription(books, identifier, number, each)
         involve(books, identifier, each.account, bool(each.withheld))
@@ -369,12 +369,12 @@ def _close(books: Books, place: BlockContext, identifier: bytes, row: OfferingRo
         [] if page else [key[33:49] for key, _ in islice(books.rows(LeadAsset, LeadAsset.prefix(identifier)), PAGE)]
     )
     for asset in locked:
-        free_all(books, place, asset, campaign.lead_account, lead_spot_of(identifier))
+        free_all(books, block, asset, campaign.lead_account, lead_spot_of(identifier))
         note_locked(books, identifier, asset, False)
     if page or locked:
-        proceed(books, identifier, replace(row, cursor=page[-1][0]) if page else row, Status.CLOSING, place.time_ms)
+        proceed(books, identifier, replace(row, cursor=page[-1][0]) if page else row, Status.CLOSING, block.time_ms)
     elif campaign.claims:
         put_offering(books, identifier, replace(row, status=Status.RETURNING, due_ms=0, cursor=0))
     else:
-        finish(books, place, identifier, row)
+        finish(books, block, identifier, row)
     return 1 + (2 + 4 * campaign.takes_back) * len(page) + len(locked)

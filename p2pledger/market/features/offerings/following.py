@@ -45,20 +45,20 @@ def _is_allotting(books: Books, asset: bytes) -> bool:
     return any(books.rows(Allotting, Allotting.prefix(asset)))
 
 
-def _cancel(books: Books, place: BlockContext, change: Change, key: bytes, row: OfferingOf) -> None:
+def _cancel(books: Books, block: BlockContext, change: Change, key: bytes, row: OfferingOf) -> None:
     offering = require_offering(books, key[17:49])
     if offering.status.holds_securities:
-        wind_up(books, place, key[17:49], offering, Status.CANCELLED, "the security is reorganised")
+        wind_up(books, block, key[17:49], offering, Status.CANCELLED, "the security is reorganised")
 
 
-def _lock_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: OfferingOf) -> None:
+def _lock_outturns(books: Books, block: BlockContext, change: Change, key: bytes, row: OfferingOf) -> None:
     identifier = key[17:49]
     if (campaign := campaign_of(books, identifier)) is not None and campaign.lead_account:
         for asset in change.in_spot(books, campaign.lead_account, lead_spot_of(identifier)):
             note_locked(books, identifier, asset, True)
 
 
-def _follow_election(books: Books, place: BlockContext, change: Change, account: bytes, units: int) -> bool:
+def _follow_election(books: Books, block: BlockContext, change: Change, account: bytes, units: int) -> bool:
     """Update the securities that an investor may have to return to campaigns, after its election of ``units``.
 
     Each call handles one page of the investor's campaigns.
@@ -66,7 +66,7 @@ def _follow_election(books: Books, place: BlockContext, change: Change, account:
     The campaigns claim the investor's other units first, and the elected units only for the remainder. Return whether
     more campaigns may follow.
     """
-    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or change.terms.kind is ReorganisationKind.TENDER:
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or change.terms.kind is ReorganisationKind.TENDER:
         return False
     if change.terms.price:  # The investor has paid for these outturns, and its rights lapse.
         return False

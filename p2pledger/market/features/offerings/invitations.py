@@ -58,7 +58,7 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     lines = []
     for identifier in dict.fromkeys(key[17:49] for key in keys):
         row, campaign = require_offering(read.books, identifier), campaign_of(read.books, identifier)
-        if row.status is not Status.OPEN or row.due_ms <= read.place.time_ms:
+        if row.status is not Status.OPEN or row.due_ms <= read.block.time_ms:
             continue
         is_invited = (
             is_investor or (campaign and is_lead(read.books, campaign, party)) or holders.find(row.terms.security)
@@ -95,19 +95,19 @@ def _is_money_frozen(read: Reading, party: bytes, accounts: set[bytes], money: b
     """Return whether orders hold all of this money in the party's account, and no other account has any to spend."""
     books = read.books
     lasting = (books.row(OrderRow, key) for key, _, _, row in rows_over(books, money, party) if row.holds_everything)
-    holds_credits = any(each and each.stands_at(read.place.time_ms) and Bucket.FREE in each.buckets for each in lasting)
+    holds_credits = any(each and each.stands_at(read.block.time_ms) and Bucket.FREE in each.buckets for each in lasting)
     if not holds_credits and not is_wholly_frozen(read, money, party):
         return False
     return all(orders_over(books, money, each) for each in accounts if books.holding(money, each).free)
 
 
 def _is_eligible(read: Reading, terms: OpenOffering, party: bytes, *, is_campaign: bool) -> bool:
-    books, place = read.books, read.place
+    books, block = read.books, read.block
     try:
         require_unexpelled(books, [party])
         require_outsider(books, terms, party, is_campaign=is_campaign)
-        permissions.require(books, place, party, Subscribe.code, asset=terms.security)
-        claims.judge(books, place, terms.security, party)
+        permissions.require(books, block, party, Subscribe.code, asset=terms.security)
+        claims.judge(books, block, terms.security, party)
     except Refused:
         return False
-    return all(claims.claim_of(books, place, party, topic) for topic in terms.required)
+    return all(claims.claim_of(books, block, party, topic) for topic in terms.required)

@@ -102,7 +102,7 @@ def with_claim(row: OfferingRow, campaign: CampaignRow, stake: Subscription, sha
 
 def repay(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: OfferingRow,
     campaign: CampaignRow,
@@ -134,8 +134,8 @@ def repay(
     usable: dict[bytes, int] = {}
     for asset in dues.assets:
         if account == campaign.lead_account:
-            free_all(books, place, asset, account, lead_spot_of(identifier), operation)
-        usable[asset] = disposable(books, place, asset, account) - reserved_for_debts(books, place, account, asset)
+            free_all(books, block, asset, account, lead_spot_of(identifier), operation)
+        usable[asset] = disposable(books, block, asset, account) - reserved_for_debts(books, block, account, asset)
     kept = units - min([units, *(units * max(0, usable[asset]) // due for asset, due in dues.assets.items())])
     part = Fraction(units - kept, units) if kept else Fraction(1)
     returned = due_back(books, row, stake, units, kept).assets if kept else dues.assets
@@ -146,12 +146,12 @@ def repay(
     for debt_id, owed in dues.debts.items():
         reduce(books, debt_id, listed(books, debt_id), ceil(owed * part))
     for asset, amount in deliveries.items():
-        move(books, place, Movement(asset, account, FREE_SPOT, terms.by, spot, amount, Cause.SETTLEMENT, operation))
-        free(books, place, asset, terms.by, spot, amount, operation)
+        move(books, block, Movement(asset, account, FREE_SPOT, terms.by, spot, amount, Cause.SETTLEMENT, operation))
+        free(books, block, asset, terms.by, spot, amount, operation)
     if repaid := settled - set_off:
         move(
-            books, place, Movement(terms.money, terms.by, spot, account, FREE_SPOT, repaid, Cause.SETTLEMENT, operation)
+            books, block, Movement(terms.money, terms.by, spot, account, FREE_SPOT, repaid, Cause.SETTLEMENT, operation)
         )
-    free(books, place, terms.money, terms.by, spot, set_off, operation)
+    free(books, block, terms.money, terms.by, spot, set_off, operation)
     stake = replace(stake, repaid=stake.repaid + repaid, withheld=stake.withheld - settled, unreturned=kept)
     return replace(campaign, waived=campaign.waived + set_off), stake

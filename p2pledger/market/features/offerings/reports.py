@@ -59,7 +59,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         elif row.status is Status.OPEN:
             funds = _amount(read, require_subscription(read.books, identifier, account)[1].funds, terms.money)
             sentence = f"your subscription of {funds} is binding"
-            if read.place.time_ms < terms.cut_off_ms and not (campaign and is_lead(read.books, campaign, account)):
+            if read.block.time_ms < terms.cut_off_ms and not (campaign and is_lead(read.books, campaign, account)):
                 what, deadline_ms = "withdraw_subscription", terms.cut_off_ms
                 sentence = f"you may still withdraw your subscription of {funds}"
         subject = (

@@ -26,7 +26,7 @@ def _finished_ms(books: Books, key: bytes, row: OfferingRow) -> int | None:
     return row.ended_ms if row.status.has_ended else None
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: OfferingRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: OfferingRow) -> int:
     identifier = key[1:33]
     page = list(islice(subscriptions(books, identifier), PAGE))
     for number, each in page:
@@ -36,7 +36,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: OfferingRow) -> 
         books.put(OfferingRow, key, None)
         if campaign_of(books, identifier) is not None:
             books.put(CampaignRow, CampaignRow.key(identifier), None)
-        remember(books, place, identifier, row.terms.closes_ms // DAY_MS)  # After that day its own close refuses it.
+        remember(books, block, identifier, row.terms.closes_ms // DAY_MS)  # After that day its own close refuses it.
     return 1 + 2 * len(page)
 
 

@@ -428,26 +428,26 @@ def change_level(books: Books, identifier: bytes, rank: int, change: int) -> Non
 
 
 def free(
-    books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot, amount: int, operation: int = 0
+    books: Books, block: BlockContext, asset: bytes, account: bytes, spot: Spot, amount: int, operation: int = 0
 ) -> None:
     """Move units from a spot back to their account's free units. No guard can refuse this."""
     if amount:
-        move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
+        move(books, block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
         debts.reserve(books, account, asset, amount)  # A debtor must not pass them on before they are collected.
 
 
-def free_all(books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot, operation: int = 0) -> None:
-    free(books, place, asset, account, spot, amount_in(books, asset, account, spot), operation)
+def free_all(books: Books, block: BlockContext, asset: bytes, account: bytes, spot: Spot, operation: int = 0) -> None:
+    free(books, block, asset, account, spot, amount_in(books, asset, account, spot), operation)
 
 
 def take_out(
-    books: Books, place: BlockContext, identifier: bytes, money: bytes, subscription: Subscription, operation: int = 0
+    books: Books, block: BlockContext, identifier: bytes, money: bytes, subscription: Subscription, operation: int = 0
 ) -> None:
     """Remove a subscription's bids from the levels, and free its money."""
     for rank, quantity in subscription.bids:
         change_level(books, identifier, rank, -quantity)
     involve(books, identifier, subscription.account, False)
-    free_all(books, place, money, subscription.account, spot_of(identifier), operation)
+    free_all(books, block, money, subscription.account, spot_of(identifier), operation)
 
 
 def put_offering(books: Books, identifier: bytes, row: OfferingRow) -> None:
@@ -465,19 +465,19 @@ def proceed(books: Books, identifier: bytes, row: OfferingRow, status: Status, d
     schedule(books, due_ms, status.task, identifier)
 
 
-def extend_after_outage(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> bool:
+def extend_after_outage(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> bool:
     """Move a deadline by a day, once, if it passed while nobody could act. Return whether it has moved."""
-    is_extended = place.time_ms > row.due_ms + _OUTAGE_MS and row.due_ms != row.extended_ms
-    is_extended = is_extended or stopped_ms(books, place, row.due_ms) > 0
+    is_extended = block.time_ms > row.due_ms + _OUTAGE_MS and row.due_ms != row.extended_ms
+    is_extended = is_extended or stopped_ms(books, block, row.due_ms) > 0
     if is_extended:
-        due_ms = place.time_ms + DAY_MS
+        due_ms = block.time_ms + DAY_MS
         proceed(books, identifier, replace(row, extended_ms=due_ms), row.status, due_ms)
     return is_extended
 
 
 def wind_up(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: OfferingRow,
     outcome: Status,
@@ -486,14 +486,14 @@ def wind_up(
 ) -> None:
     """Begin to return all money and securities that an offering or a funded campaign holds."""
     status = Status.REFUNDING if row.status.holds_securities else Status.CLOSING
-    proceed(books, identifier, replace(row, outcome=outcome, reason=reason), status, place.time_ms)
+    proceed(books, identifier, replace(row, outcome=outcome, reason=reason), status, block.time_ms)
     if status is Status.REFUNDING:
-        free_all(books, place, row.terms.security, row.terms.by, spot_of(identifier), operation)
+        free_all(books, block, row.terms.security, row.terms.by, spot_of(identifier), operation)
 
 
-def finish(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> None:
+def finish(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> None:
     """Mark an offering as ended, once it holds no units. Call this only from the offering's scheduled task."""
     for account in filter(None, (row.terms.by, row.terms.witness)):
         involve(books, identifier, account, False)
     books.put(OfferingOf, OfferingOf.key(row.terms.security, identifier), None)
-    put_offering(books, identifier, replace(row, status=row.outcome, due_ms=0, cursor=0, ended_ms=place.time_ms))
+    put_offering(books, identifier, replace(row, status=row.outcome, due_ms=0, cursor=0, ended_ms=block.time_ms))

@@ -77,8 +77,8 @@ class OpenOfferingRule:
     def must_sign(self, books: Books, operation: OpenOffering) -> Iterator[bytes]:
         yield from filter(None, (operation.by, operation.witness))
 
-    def execute(self, books: Books, operation: OpenOffering, place: BlockContext) -> None:
-        _open(books, place, operation.id, operation, operation.code)
+    def execute(self, books: Books, operation: OpenOffering, block: BlockContext) -> None:
+        _open(books, block, operation.id, operation, operation.code)
 
 
 class OpenCampaignRule:
@@ -96,31 +96,31 @@ class OpenCampaignRule:
     def must_sign(self, books: Books, operation: OpenCampaign) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: OpenCampaign, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: OpenCampaign, block: BlockContext) -> None:
         identifier = operation.id
-        _open(books, place, identifier, operation.offering(), operation.code)
+        _open(books, block, identifier, operation.offering(), operation.code)
         admission.require_sound_campaign(books, operation)
         books.put(CampaignRow, CampaignRow.key(identifier), CampaignRow(operation))
 
 
-def _open(books: Books, place: BlockContext, identifier: bytes, terms: OpenOffering, code: int) -> None:
-    permissions.require(books, place, terms.by, code, asset=terms.security, amount=terms.quantity)
-    admission.require_sound_offering(books, place, terms)
+def _open(books: Books, block: BlockContext, identifier: bytes, terms: OpenOffering, code: int) -> None:
+    permissions.require(books, block, terms.by, code, asset=terms.security, amount=terms.quantity)
+    admission.require_sound_offering(books, block, terms)
     if books.row(OfferingRow, OfferingRow.key(identifier)) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
     require_not_retired(books, identifier)
     spot, units = spot_of(identifier), terms.quantity + terms.over_allotment
-    move(books, place, Movement(terms.security, terms.by, FREE_SPOT, terms.by, spot, units, Cause.OWNER, code))
-    admission.require_issuer_can_deliver(books, place, identifier, terms)
+    move(books, block, Movement(terms.security, terms.by, FREE_SPOT, terms.by, spot, units, Cause.OWNER, code))
+    admission.require_issuer_can_deliver(books, block, identifier, terms)
     for account in filter(None, (terms.by, terms.witness)):
         involve(books, identifier, account, True)
     books.put(OfferingOf, OfferingOf.key(terms.security, identifier), OfferingOf())
-    proceed(books, identifier, OfferingRow(terms, place.time_ms), Status.OPEN, terms.closes_ms)
+    proceed(books, identifier, OfferingRow(terms, block.time_ms), Status.OPEN, terms.closes_ms)
 
 
-def _require_open(place: BlockContext, row: OfferingRow) -> None:
+def _require_open(block: BlockContext, row: OfferingRow) -> None:
     """Refuse unless the offering is open and its close has not passed, even if that task is still in a backlog."""
-    if row.status is not Status.OPEN or place.time_ms >= row.terms.closes_ms:
+    if row.status is not Status.OPEN or block.time_ms >= row.terms.closes_ms:
         raise Refused(Reason.OFFERING_CLOSED)
 
 
@@ -140,14 +140,14 @@ class SubscribeRule:
     def must_sign(self, books: Books, operation: Subscribe) -> Iterator[bytes]:
         yield operation.investor
 
-    def execute(self, books: Books, operation: Subscribe, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Subscribe, block: BlockContext) -> None:
         row = require_offering(books, operation.offering)
         terms, price = row.terms, operation.price
         if price and terms.method is not Method.PRICE_AUCTION:
             raise Refused(Reason.BAD_SUBSCRIPTION, rule="only a price auction takes a price")
         if price and not terms.price <= price <= terms.max_price:
             raise Refused(Reason.BAD_SUBSCRIPTION, rule="the price is outside the auction's range")
-        _add_bid(books, place, operation, row, rank_of(terms, price) if price else 0, 0)
+        _add_bid(books, block, operation, row, rank_of(terms, price) if price else 0, 0)
 
 
 class BidRateRule:
@@ -165,21 +165,21 @@ class BidRateRule:
     def must_sign(self, books: Books, operation: BidRate) -> Iterator[bytes]:
         yield operation.investor
 
-    def execute(self, books: Books, operation: BidRate, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: BidRate, block: BlockContext) -> None:
         row = require_offering(books, operation.offering)
         if not row.terms.method.is_by_rate:
             raise Refused(Reason.BAD_SUBSCRIPTION, rule="only an auction by rate takes a rate")
         if not NO_RATE <= operation.rate <= row.terms.max_rate or operation.rate % RATE_TICK:
             raise Refused(Reason.BAD_SUBSCRIPTION, rule="the rate is a multiple of 0.001% from 0 to max_rate")
-        _add_bid(books, place, operation, row, rank_of(row.terms, operation.rate), operation.net_long)
+        _add_bid(books, block, operation, row, rank_of(row.terms, operation.rate), operation.net_long)
 
 
 def _add_bid(
-    books: Books, place: BlockContext, operation: Subscribe | BidRate, row: OfferingRow, rank: int, net_long: int
+    books: Books, block: BlockContext, operation: Subscribe | BidRate, row: OfferingRow, rank: int, net_long: int
 ) -> None:
     identifier, account, quantity, terms = operation.offering, operation.investor, operation.quantity, row.terms
-    permissions.require(books, place, account, operation.code, asset=terms.security, amount=quantity)
-    _require_open(place, row)
+    permissions.require(books, block, account, operation.code, asset=terms.security, amount=quantity)
+    _require_open(block, row)
     require_amount(quantity)
     campaign, party = campaign_of(books, identifier), holder_of(books, account)
     admission.require_outsider(books, terms, account, is_campaign=campaign is not None)
@@ -208,11 +208,11 @@ def _add_bid(
     funds = funds_for(books, terms, new.bids)
     require_no_overflow(0, funds)
     legs = sale_legs(UNKNOWN_COUNTERPARTY, account, terms.security, new.quantity, terms.money, funds)
-    check_trade(books, place, Trade(legs, {account: operation.code}, Funding.PREFUNDED))
+    check_trade(books, block, Trade(legs, {account: operation.code}, Funding.PREFUNDED))
     if more := funds - old.funds:
         spot = spot_of(identifier)
-        move(books, place, Movement(terms.money, account, FREE_SPOT, account, spot, more, Cause.OWNER, operation.code))
-    admission.require_eligible(books, place, identifier, terms, new, new.quantity)
+        move(books, block, Movement(terms.money, account, FREE_SPOT, account, spot, more, Cause.OWNER, operation.code))
+    admission.require_eligible(books, block, identifier, terms, new, new.quantity)
     change_level(books, identifier, rank, quantity)
     put_subscription(books, identifier, number, replace(new, funds=funds))
     put_offering(books, identifier, replace(row, demand=row.demand + quantity))
@@ -245,18 +245,18 @@ class WithdrawSubscriptionRule:
     def must_sign(self, books: Books, operation: WithdrawSubscription) -> Iterator[bytes]:
         yield operation.investor
 
-    def execute(self, books: Books, operation: WithdrawSubscription, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: WithdrawSubscription, block: BlockContext) -> None:
         identifier, row = operation.offering, require_offering(books, operation.offering)
-        permissions.require(books, place, operation.investor, operation.code, asset=row.terms.security)
+        permissions.require(books, block, operation.investor, operation.code, asset=row.terms.security)
         number, subscription = require_subscription(books, identifier, operation.investor)
-        _require_open(place, row)
-        if place.time_ms >= row.terms.cut_off_ms:
+        _require_open(block, row)
+        if block.time_ms >= row.terms.cut_off_ms:
             raise Refused(Reason.SUBSCRIPTION_BINDING, rule="the cut-off has passed")
         if (campaign := campaign_of(books, identifier)) is not None and is_lead(books, campaign, subscription.account):
             raise Refused(Reason.SUBSCRIPTION_BINDING, rule="the lead investor's stake is locked")
         put_subscription(books, identifier, number, None)
         books.put(Subscriber, Subscriber.key(identifier, holder_of(books, subscription.account)), None)
-        take_out(books, place, identifier, row.terms.money, subscription, operation.code)
+        take_out(books, block, identifier, row.terms.money, subscription, operation.code)
         row = replace(
             row,
             subscribers=row.subscribers - 1,
@@ -279,20 +279,20 @@ class CancelOfferingRule:
     def must_sign(self, books: Books, operation: CancelOffering) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CancelOffering, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CancelOffering, block: BlockContext) -> None:
         row = require_offering(books, operation.offering)
-        permissions.require(books, place, operation.by, operation.code, asset=row.terms.security)
+        permissions.require(books, block, operation.by, operation.code, asset=row.terms.security)
         if operation.by != row.terms.by:
             raise Refused(Reason.NOT_PERMITTED, rule="only the issuer cancels")
         if row.status is Status.FUNDED:
-            wind_up(books, place, operation.offering, row, Status.STOPPED, "given up by the issuer")
+            wind_up(books, block, operation.offering, row, Status.STOPPED, "given up by the issuer")
         elif row.status is Status.RETURNING:
             campaign = require_campaign(books, operation.offering)[1]
             put_campaign(books, operation.offering, replace(campaign, takes_back=False))
-            proceed(books, operation.offering, row, Status.CLOSING, place.time_ms)
+            proceed(books, operation.offering, row, Status.CLOSING, block.time_ms)
         else:
-            _require_open(place, row)
-            wind_up(books, place, operation.offering, row, Status.CANCELLED, "cancelled by the issuer", operation.code)
+            _require_open(block, row)
+            wind_up(books, block, operation.offering, row, Status.CANCELLED, "cancelled by the issuer", operation.code)
 
 
 class RevealSecretRule:
@@ -308,13 +308,13 @@ class RevealSecretRule:
     def must_sign(self, books: Books, operation: RevealSecret) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: RevealSecret, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RevealSecret, block: BlockContext) -> None:
         identifier, row = operation.offering, require_offering(books, operation.offering)
         terms = row.terms
-        permissions.require(books, place, operation.by, operation.code, asset=terms.security)
+        permissions.require(books, block, operation.by, operation.code, asset=terms.security)
         if operation.by not in (terms.by, terms.witness):
             raise Refused(Reason.NOT_PERMITTED, rule="only the issuer and the witness have a secret")
-        if row.status is not Status.DRAWING or place.time_ms >= row.due_ms:
+        if row.status is not Status.DRAWING or block.time_ms >= row.due_ms:
             raise Refused(Reason.WRONG_TIME, rule="the offering awaits no secret")
         if operation.by != row.secret_due_from:
             raise Refused(Reason.WRONG_TIME, rule="the issuer reveals first, then the witness")
@@ -322,4 +322,4 @@ class RevealSecretRule:
             raise Refused(Reason.WRONG_SECRET)
         status, delay_ms = (Status.RANKING, 0) if row.secrets else (Status.DRAWING, REVEAL_MS)
         row = replace(row, secrets=(*row.secrets, operation.secret))
-        proceed(books, identifier, row, status, place.time_ms + delay_ms)
+        proceed(books, identifier, row, status, block.time_ms + delay_ms)

@@ -35,26 +35,26 @@ class EndedOffer(PartRow):
     takes_amount: int
 
 
-def remember_terms(books: Books, place: BlockContext, identifier: bytes, terms: EndedOffer) -> None:
+def remember_terms(books: Books, block: BlockContext, identifier: bytes, terms: EndedOffer) -> None:
     """Bind an identifier to the terms of its ended offer, for today and tomorrow."""
-    if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
-        books.put(EndedOffer, EndedOffer.key(day_key(place.time_ms), identifier), terms)
+    if block.has(Gate.OFFERS_KEEP_THEIR_TERMS):
+        books.put(EndedOffer, EndedOffer.key(day_key(block.time_ms), identifier), terms)
 
 
-def require_same_terms(books: Books, place: BlockContext, identifier: bytes, terms: EndedOffer) -> None:
+def require_same_terms(books: Books, block: BlockContext, identifier: bytes, terms: EndedOffer) -> None:
     """Refuse a new offer with ``identifier_used`` if its identifier is bound to other terms."""
-    if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
+    if block.has(Gate.OFFERS_KEEP_THEIR_TERMS):
         for days_before in (0, 1):
-            if books.row(EndedOffer, EndedOffer.key(day_key(place.time_ms, days_before), identifier)) not in (
+            if books.row(EndedOffer, EndedOffer.key(day_key(block.time_ms, days_before), identifier)) not in (
                 None,
                 terms,
             ):
                 raise Refused(Reason.IDENTIFIER_USED, "by a recent offer with other terms")
 
 
-def forget_ended_offers(branch: core.Branch, place: BlockContext, limit: int) -> None:
+def forget_ended_offers(branch: core.Branch, block: BlockContext, limit: int) -> None:
     """Delete the rows from before yesterday, in 256 ranges for each day, until ``limit`` rows are gone."""
-    yesterday, deleted = EndedOffer.prefix(day_key(place.time_ms, 1)), 0
+    yesterday, deleted = EndedOffer.prefix(day_key(block.time_ms, 1)), 0
     while deleted < limit:
         oldest = branch.scan(EndedOffer.table, EndedOffer.prefix(), limit=1)
         if not oldest or oldest[0][0] >= yesterday:

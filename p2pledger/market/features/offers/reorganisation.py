@@ -11,9 +11,9 @@ from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.offers.rules import OfferRow, end_offer
 
 
-def _cancel(books: Books, place: BlockContext, change: Change, key: bytes, row: OfferRow) -> None:
+def _cancel(books: Books, block: BlockContext, change: Change, key: bytes, row: OfferRow) -> None:
     if change.asset in (row.gives, row.takes):
-        end_offer(books, place, key, row, change.terms.code)
+        end_offer(books, block, key, row, change.terms.code)
 
 
 FOLLOWERS: Final = (Follower(OfferRow, Stage.CANCEL, _cancel),)

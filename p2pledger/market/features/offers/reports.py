@@ -47,11 +47,11 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def _is_open(read: Reading, row: OfferRow) -> bool:
-    if row.expires_ms < read.place.time_ms:
+    if row.expires_ms < read.block.time_ms:
         return False
     try:
         require_unexpelled(read.books, [row.by, row.taker])
-        require_current_price(read.books, read.place, row.takes, row.placed_ms)
+        require_current_price(read.books, read.block, row.takes, row.placed_ms)
     except Refused:
         return False
     return True

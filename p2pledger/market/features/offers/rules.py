@@ -98,20 +98,20 @@ class PlaceOfferRule:
     def must_sign(self, books: Books, operation: PlaceOffer) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: PlaceOffer, place: BlockContext) -> None:
-        place_offer(books, place, operation, operation.id)
+    def execute(self, books: Books, operation: PlaceOffer, block: BlockContext) -> None:
+        place_offer(books, block, operation, operation.id)
 
 
 def place_offer(
-    books: Books, place: BlockContext, operation: PlaceOffer, identifier: bytes, *, is_quote: bool = False
+    books: Books, block: BlockContext, operation: PlaceOffer, identifier: bytes, *, is_quote: bool = False
 ) -> None:
     """Validate an offer, reserve its units, and write it under an identifier."""
     require_no_overflow(0, operation.gives_amount * operation.lots)
     given = operation.gives_amount * operation.lots
-    permissions.require(books, place, operation.by, operation.code, asset=operation.gives, amount=given)
+    permissions.require(books, block, operation.by, operation.code, asset=operation.gives, amount=given)
     if books.row(OfferRow, identifier) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
-    require_same_terms(books, place, identifier, _lot_terms(operation))
+    require_same_terms(books, block, identifier, _lot_terms(operation))
     require_amount(operation.gives_amount)
     require_amount(operation.takes_amount)
     require_no_overflow(0, operation.takes_amount * operation.lots)
@@ -122,14 +122,14 @@ def place_offer(
         require_account(books, operation.taker)
         if same_party(books, operation.by, operation.taker):
             raise Refused(Reason.SELF_TRADE)
-    if place.time_ms > operation.expires_ms:
+    if block.time_ms > operation.expires_ms:
         raise Refused(Reason.LATE, "expiry of the offer")
     legs = _legs_of(operation, UNKNOWN_COUNTERPARTY, operation.lots)
-    check_trade(books, place, Trade(legs, {operation.by: operation.code}))
+    check_trade(books, block, Trade(legs, {operation.by: operation.code}))
     spot = Spot(Bucket.ESCROWED, identifier)
     move(
         books,
-        place,
+        block,
         Movement(operation.gives, operation.by, FREE_SPOT, operation.by, spot, given, Cause.OWNER, operation.code),
     )
     row = OfferRow(
@@ -141,8 +141,8 @@ def place_offer(
         operation.lots,
         operation.expires_ms,
         operation.taker,
-        place.height,
-        place.time_ms,
+        block.height,
+        block.time_ms,
         is_quote,
     )
     books.put(OfferRow, identifier, row)
@@ -161,11 +161,11 @@ def _lot_terms(offer: PlaceOffer | OfferRow) -> EndedOffer:
     return EndedOffer(offer.gives, offer.gives_amount, offer.takes, offer.takes_amount)
 
 
-def _delete_offer(books: Books, place: BlockContext, identifier: bytes, row: OfferRow) -> None:
+def _delete_offer(books: Books, block: BlockContext, identifier: bytes, row: OfferRow) -> None:
     books.put(OfferRow, identifier, None)
     unschedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, identifier)
     if not row.is_quote:  # The identifier of a quote covers its terms.
-        remember_terms(books, place, identifier, _lot_terms(row))
+        remember_terms(books, block, identifier, _lot_terms(row))
 
 
 def _require_expected(operation: TakeOffer, row: OfferRow) -> None:
@@ -193,12 +193,12 @@ class TakeOfferRule:
     def must_sign(self, books: Books, operation: TakeOffer) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: TakeOffer, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: TakeOffer, block: BlockContext) -> None:
         row = require_offer(books, operation.offer)
         # Missing lots are refused below, which also covers a product beyond 64 bits.
         price = min(row.takes_amount * operation.lots, U64_MAX)
-        permissions.require(books, place, operation.by, operation.code, asset=row.takes, amount=price)
-        if place.time_ms > row.expires_ms:
+        permissions.require(books, block, operation.by, operation.code, asset=row.takes, amount=price)
+        if block.time_ms > row.expires_ms:
             raise Refused(Reason.LATE, "expiry of the offer")
         if row.taker and operation.by != row.taker:
             raise Refused(Reason.NOT_A_PARTICIPANT)
@@ -208,21 +208,21 @@ class TakeOfferRule:
         if operation.lots > row.lots:
             raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{row.lots} lots are left")
         _require_expected(operation, row)
-        require_current_price(books, place, row.takes, row.placed_ms)
+        require_current_price(books, block, row.takes, row.placed_ms)
         consents = {operation.by: operation.code, row.by: PlaceOffer.code}
         trade = Trade(_legs_of(row, operation.by, operation.lots), consents)
-        check_trade(books, place, trade)
+        check_trade(books, block, trade)
         given = row.gives_amount * operation.lots
         spot, code = Spot(Bucket.ESCROWED, operation.offer), operation.code
-        move(books, place, Movement(row.takes, operation.by, FREE_SPOT, row.by, FREE_SPOT, price, Cause.OWNER, code))
-        move(books, place, Movement(row.gives, row.by, spot, operation.by, FREE_SPOT, given, Cause.OWNER, code))
-        note_ex_claims(books, place, trade)
+        move(books, block, Movement(row.takes, operation.by, FREE_SPOT, row.by, FREE_SPOT, price, Cause.OWNER, code))
+        move(books, block, Movement(row.gives, row.by, spot, operation.by, FREE_SPOT, given, Cause.OWNER, code))
+        note_ex_claims(books, block, trade)
         if row.is_quote:
             fill_quote(books, operation.offer, operation.lots)
         if operation.lots < row.lots:
             books.put(OfferRow, operation.offer, replace(row, lots=row.lots - operation.lots))
         else:
-            _delete_offer(books, place, operation.offer, row)
+            _delete_offer(books, block, operation.offer, row)
 
 
 class WithdrawOfferRule:
@@ -238,33 +238,33 @@ class WithdrawOfferRule:
     def must_sign(self, books: Books, operation: WithdrawOffer) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: WithdrawOffer, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: WithdrawOffer, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         row = require_offer(books, operation.offer)
         if operation.by != row.by:
             raise Refused(Reason.NOT_A_PARTICIPANT)
-        end_offer(books, place, operation.offer, row, operation.code)
+        end_offer(books, block, operation.offer, row, operation.code)
 
 
-def end_offer(books: Books, place: BlockContext, identifier: bytes, row: OfferRow, operation: int) -> None:
+def end_offer(books: Books, block: BlockContext, identifier: bytes, row: OfferRow, operation: int) -> None:
     """Delete an offer, and return its remaining units to its maker's free units."""
     spot, left = Spot(Bucket.ESCROWED, identifier), row.gives_amount * row.lots
-    move(books, place, Movement(row.gives, row.by, spot, row.by, FREE_SPOT, left, Cause.RETURN, operation))
-    _delete_offer(books, place, identifier, row)
+    move(books, block, Movement(row.gives, row.by, spot, row.by, FREE_SPOT, left, Cause.RETURN, operation))
+    _delete_offer(books, block, identifier, row)
     if row.is_quote:
         delete_posting(books, identifier)
 
 
-def withdraw_for_order(books: Books, place: BlockContext, identifier: bytes) -> None:
+def withdraw_for_order(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Withdraw an offer from which a regulatory order takes units. All of them become the maker's free units."""
-    end_offer(books, place, identifier, require_offer(books, identifier), Order.code)
+    end_offer(books, block, identifier, require_offer(books, identifier), Order.code)
 
 
-def expire_offer(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_offer(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: returns an expired offer's units. No regulatory order forbids a return to the owner."""
     row = books.row(OfferRow, reference)
     if row is not None:
-        end_offer(books, place, reference, row, 0)
+        end_offer(books, block, reference, row, 0)
     return 1
 
 

@@ -53,21 +53,21 @@ def is_seizure_deferred(books: Books, asset: bytes, before_ms: int) -> bool:
     return False
 
 
-def leaves_outturns(books: Books, place: BlockContext, order: OrderRow, change: Change) -> bool:
+def leaves_outturns(books: Books, block: BlockContext, order: OrderRow, change: Change) -> bool:
     """Return whether an order does not extend to a spin-off's outturns.
 
     That is so for a seizure of one asset, dated after the spin-off.
     """
-    is_seizure = place.has(Gate.EVENTS_IN_DATE_ORDER) and order.takes and bool(order.asset)
+    is_seizure = block.has(Gate.EVENTS_IN_DATE_ORDER) and order.takes and bool(order.asset)
     return is_seizure and is_spun_off_by(books, change.terms, order.entered_ms)
 
 
-def outturn_taken(books: Books, place: BlockContext, order: OrderRow, change: Change, units: int) -> dict[bytes, int]:
-    return {change.asset: units} if leaves_outturns(books, place, order, change) else change.outturn(units)
+def outturn_taken(books: Books, block: BlockContext, order: OrderRow, change: Change, units: int) -> dict[bytes, int]:
+    return {change.asset: units} if leaves_outturns(books, block, order, change) else change.outturn(units)
 
 
 def take_parts(
-    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, deferred: DeferredOrder
+    books: Books, block: BlockContext, identifier: bytes, order: OrderRow, deferred: DeferredOrder
 ) -> list[OrderRow]:
     """End a deferred order's holds, and return the order as it applies to each asset that its units have become."""
     held, skips_programs = Counter[bytes](), order.takes and not order.account
@@ -75,14 +75,14 @@ def take_parts(
         row = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
         # A freeze without a quantity keeps its limited rows: they hold the right units already.
         if order.takes or order.quantity or row.all_hold or row.holds == row.base == EVERYTHING:
-            if not (skips_programs and is_segregated(books, place, subject)):
+            if not (skips_programs and is_segregated(books, block, subject)):
                 held[asset] += row.all_hold or row.holds
-            change_over(books, place, identifier, subject, asset, replace(row, holds=0, base=EVERYTHING, all_hold=0))
+            change_over(books, block, identifier, subject, asset, replace(row, holds=0, base=EVERYTHING, all_hold=0))
     if not deferred.asset:
         return [order]
     wanted = Counter[bytes]()
     if order.quantity:
-        units, convert = order.quantity - deferred.elected, partial(outturn_taken, books, place, order)
+        units, convert = order.quantity - deferred.elected, partial(outturn_taken, books, block, order)
         wanted = outturn_since(books, order.asset, units, deferred.units_ms, convert=convert)
         accounts = (account for _, found in holdings_in(books, order) for account in found)
         held[order.asset] = sum(books.holding(order.asset, account).total for account in accounts)

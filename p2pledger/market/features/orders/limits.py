@@ -34,8 +34,8 @@ _SPOT_PAGE: Final = 256
 class OrderLimits:
     """The remaining read budget of one regulatory order. Earlier rules versions have no limits."""
 
-    def __init__(self, books: Books, place: BlockContext) -> None:
-        self._books, self._applies = books, place.has(Gate.BOUNDED_ORDERS)
+    def __init__(self, books: Books, block: BlockContext) -> None:
+        self._books, self._applies = books, block.has(Gate.BOUNDED_ORDERS)
         self._reads, self._customers = MAX_READS, MAX_CUSTOMERS_AT_ONCE
 
     def _spend(self, rows: int) -> None:

@@ -87,9 +87,9 @@ def _added(quantity: int, more: int) -> int:
     return quantity if quantity == EVERYTHING else min(quantity + more, EVERYTHING - 1)
 
 
-def _standing(books: Books, place: BlockContext, identifier: bytes) -> OrderRow | None:
+def _standing(books: Books, block: BlockContext, identifier: bytes) -> OrderRow | None:
     order = books.row(OrderRow, identifier)
-    return order if order is not None and order.stands_at(place.time_ms) else None
+    return order if order is not None and order.stands_at(block.time_ms) else None
 
 
 def _deferred(books: Books, identifier: bytes) -> OrderRow | None:
@@ -106,7 +106,7 @@ def _is_claim(over: OrderOver) -> bool:
 
 def follow_position(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     change: Change,
     account: bytes,
     spot: Spot,
@@ -118,36 +118,36 @@ def follow_position(
     if books.is_empty(Table.ORDERS_OVER):
         return
     asset = credits[0].asset
-    _follow_freezes_of_all(books, place, account, spot.bucket, credits)
-    for identifier, subject, order, over in _orders_naming(books, place, asset, account):
-        reached = credits[:1] if leaves_outturns(books, place, order, change) else credits
-        _follow_hold(books, place, identifier, subject, order, over, account, spot, units, reached)
+    _follow_freezes_of_all(books, block, account, spot.bucket, credits)
+    for identifier, subject, order, over in _orders_naming(books, block, asset, account):
+        reached = credits[:1] if leaves_outturns(books, block, order, change) else credits
+        _follow_hold(books, block, identifier, subject, order, over, account, spot, units, reached)
     if spot.bucket is not Bucket.FREE:
-        _follow_attachments(books, place, change, account, spot, units, credits)
-    for identifier, _, order, _ in _orders_naming(books, place, asset, customer) if customer else ():
-        for each, amount, *_ in () if leaves_outturns(books, place, order, change) else credits[1:]:
+        _follow_attachments(books, block, change, account, spot, units, credits)
+    for identifier, _, order, _ in _orders_naming(books, block, asset, customer) if customer else ():
+        for each, amount, *_ in () if leaves_outturns(books, block, order, change) else credits[1:]:
             if amount and _over(books, customer, each, identifier).is_empty:
                 # Any row over a customer stops its share. With a base of 0 it holds none of its own account's units.
-                change_over(books, place, identifier, customer, each, OrderOver(holds=amount, base=0))
+                change_over(books, block, identifier, customer, each, OrderOver(holds=amount, base=0))
 
 
 def _follow_freezes_of_all(
-    books: Books, place: BlockContext, account: bytes, bucket: Bucket, credits: Sequence[Credit]
+    books: Books, block: BlockContext, account: bytes, bucket: Bucket, credits: Sequence[Credit]
 ) -> None:
     """Extend freezes of all holders to an account's outturns.
 
     Such a freeze came after the commit point, or it would have stopped the reorganisation.
     """
     asset, paid = credits[0].asset, [each for each in credits[1:] if each.amount]
-    if paid and place.has(Gate.ONE_COMMIT_POINT) and require_asset(books, asset).flags & AssetFlag.ORDERED:
+    if paid and block.has(Gate.ONE_COMMIT_POINT) and require_asset(books, asset).flags & AssetFlag.ORDERED:
         for key, _ in list(books.rows(OrderOver, NOBODY + asset)):
-            if (order := _standing(books, place, key[48:])) is not None and bucket in order.buckets:
+            if (order := _standing(books, block, key[48:])) is not None and bucket in order.buckets:
                 for credit in paid:
-                    _hold_more(books, place, key[48:], account, credit.asset, credit.amount)
+                    _hold_more(books, block, key[48:], account, credit.asset, credit.amount)
 
 
 def _orders_naming(
-    books: Books, place: BlockContext, asset: bytes, account: bytes
+    books: Books, block: BlockContext, asset: bytes, account: bytes
 ) -> list[tuple[bytes, bytes, OrderRow, OrderOver]]:
     """Return (identifier, subject, order, row) of the orders over this one asset of an account or of its party."""
     if (row := books.account(account)) is None or not row.flags & AccountFlag.ORDERED.value:
@@ -155,13 +155,13 @@ def _orders_naming(
     return [
         (identifier, subject, order, over)
         for identifier, subject, named, over in rows_over(books, asset, account)
-        if named == asset and subject != NOBODY and (order := _standing(books, place, identifier))
+        if named == asset and subject != NOBODY and (order := _standing(books, block, identifier))
     ]
 
 
 def _follow_hold(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     subject: bytes,
     order: OrderRow,
@@ -192,25 +192,25 @@ def _follow_hold(
             continue
         if over.all_hold == EVERYTHING and len(order.over) > _MAX_ROWS:
             wide = replace(_over(books, subject, credit.asset, identifier), all_hold=EVERYTHING)
-            change_over(books, place, identifier, subject, credit.asset, wide)
+            change_over(books, block, identifier, subject, credit.asset, wide)
             continue
-        _hold_more(books, place, identifier, account, credit.asset, amount)
+        _hold_more(books, block, identifier, account, credit.asset, amount)
 
 
-def _hold_more(books: Books, place: BlockContext, identifier: bytes, account: bytes, asset: bytes, amount: int) -> None:
+def _hold_more(books: Books, block: BlockContext, identifier: bytes, account: bytes, asset: bytes, amount: int) -> None:
     row = _over(books, account, asset, identifier)
     if row.holds:
         holds, base = _added(row.holds if row.base else 0, amount), _added(row.base, amount)
     else:
         holds, base = amount, books.holding(asset, account).total
-    change_over(books, place, identifier, account, asset, replace(row, holds=holds, base=base))
+    change_over(books, block, identifier, account, asset, replace(row, holds=holds, base=base))
 
 
-def holds_on_election(books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot) -> dict[bytes, int]:
+def holds_on_election(books: Books, block: BlockContext, asset: bytes, account: bytes, spot: Spot) -> dict[bytes, int]:
     """Return the elected units that each order over their asset holds. These orders came after the deadline."""
-    if not (orders := _orders_naming(books, place, asset, account)):
+    if not (orders := _orders_naming(books, block, asset, account)):
         return {}
-    held = {each.order: each.amount for each in holds_on(books, place, asset, account, spot)}
+    held = {each.order: each.amount for each in holds_on(books, block, asset, account, spot)}
     for identifier, _, order, _ in orders:
         if _deferred(books, identifier) is not None and spot.bucket in order.buckets:
             held[identifier] = amount_in(books, asset, account, spot)
@@ -219,7 +219,7 @@ def holds_on_election(books: Books, place: BlockContext, asset: bytes, account: 
 
 def follow_election(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     account: bytes,
     held: Mapping[bytes, int],
     units: int,
@@ -231,7 +231,7 @@ def follow_election(
     A deferred order with a quantity applies to its subject's other units first. Only the remainder of the quantity
     applies to the accepted units.
     """
-    _follow_freezes_of_all(books, place, account, Bucket.ESCROWED, credits)
+    _follow_freezes_of_all(books, block, account, Bucket.ESCROWED, credits)
     for identifier, part in held.items():
         whole = units
         if (order := _deferred(books, identifier)) is not None and order.quantity:
@@ -242,18 +242,18 @@ def follow_election(
                 books.put(DeferredOrder, key, replace(deferred, elected=min(order.quantity, deferred.elected + part)))
         for credit in credits[1:] if part else ():
             if amount := _share(credit.amount, part, whole):
-                _hold_more(books, place, identifier, account, credit.asset, amount)
+                _hold_more(books, block, identifier, account, credit.asset, amount)
 
 
 def _follow_attachments(
-    books: Books, place: BlockContext, change: Change, account: bytes, spot: Spot, units: int, credits: Sequence[Credit]
+    books: Books, block: BlockContext, change: Change, account: bytes, spot: Spot, units: int, credits: Sequence[Credit]
 ) -> None:
     """Give the orders that wait for a spot's units their shares of its credits. No unit goes to two orders."""
     asset, seen = credits[0].asset, 0
     for key, over in list(books.rows(OrderOver, account + asset)):
         identifier, waited = key[48:], sum(each.amount for each in over.attached if each.spot == spot)
-        order = _standing(books, place, identifier) if waited else None
-        if order is None or leaves_outturns(books, place, order, change):
+        order = _standing(books, block, identifier) if waited else None
+        if order is None or leaves_outturns(books, block, order, change):
             continue
         before, seen = seen, min(units, seen + waited)
         for index, credit in reversed(list(enumerate(credits))):  # The asset last: an order without rows is executed.
@@ -264,23 +264,23 @@ def _follow_attachments(
             reserved = max([credit.amount + each.reserved for each in earlier], default=credit.amount)
             attached = [each for each in row.attached if each.spot != spot]
             attached += [Attachment(spot, amount, reserved)] if amount else []
-            change_over(books, place, identifier, account, credit.asset, replace(row, attached=tuple(attached)))
+            change_over(books, block, identifier, account, credit.asset, replace(row, attached=tuple(attached)))
 
 
 # Followers
 
 
-def _stays(books: Books, place: BlockContext, change: Change, identifier: bytes) -> bool:
+def _stays(books: Books, block: BlockContext, change: Change, identifier: bytes) -> bool:
     order = books.row(OrderRow, identifier)
-    return order is not None and leaves_outturns(books, place, order, change)
+    return order is not None and leaves_outturns(books, block, order, change)
 
 
-def _check(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
-    if (change.others or not change.kept) and _standing(books, place, key[48:]):
+def _check(books: Books, block: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+    if (change.others or not change.kept) and _standing(books, block, key[48:]):
         raise Refused(Reason.ORDER_STOPS, f"{name_of(key[48:])} freezes all holders")
 
 
-def _extend_claim(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+def _extend_claim(books: Books, block: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
     subject, identifier = key[:32], key[48:]
     if key[32:48] != change.asset or not _is_claim(over):
         return
@@ -292,22 +292,22 @@ def _extend_claim(books: Books, place: BlockContext, change: Change, key: bytes,
             row = replace(row, all_hold=_added(row.all_hold, ceil(over.all_hold * ratio)))
         else:
             row = replace(row, holds=_added(row.holds, ceil(over.holds * ratio)), base=EVERYTHING)
-        change_over(books, place, identifier, subject, asset, row)
+        change_over(books, block, identifier, subject, asset, row)
 
 
 def _securities(books: Books, change: Change) -> list[bytes]:
     return [asset for asset in change.others if require_asset(books, asset).kind is not AssetKind.MONEY]
 
 
-def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+def _extend_freeze(books: Books, block: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
     subject, identifier = key[:32], key[48:]
     if key[32:48] != change.asset or not (over.all_hold == EVERYTHING or over.holds == over.base == EVERYTHING):
         return
-    if _stays(books, place, change, identifier):
+    if _stays(books, block, change, identifier):
         return
     if (order := _deferred(books, identifier)) is not None and (order.quantity or not order.catches_later):
         return  # Its row is unlimited only while it waits.
-    if subject == NOBODY and place.has(Gate.ONE_COMMIT_POINT):
+    if subject == NOBODY and block.has(Gate.ONE_COMMIT_POINT):
         return  # The outturn has other holders too.
     for asset in _securities(books, change):
         accounts = owned_accounts(books, subject) if over.all_hold else (subject,)
@@ -316,12 +316,12 @@ def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes
             row = (
                 replace(row, all_hold=EVERYTHING) if over.all_hold else replace(row, holds=EVERYTHING, base=EVERYTHING)
             )
-            change_over(books, place, identifier, subject, asset, row)
+            change_over(books, block, identifier, subject, asset, row)
 
 
-def _restate(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+def _restate(books: Books, block: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
     subject, identifier = key[:32], key[48:]
-    if key[32:48] != change.asset or _stays(books, place, change, identifier):
+    if key[32:48] != change.asset or _stays(books, block, change, identifier):
         return
     done = books.row(Restated, Restated.key(subject, identifier, scope_of(books, change.asset))) or Restated()
 
@@ -345,16 +345,16 @@ def _restate(books: Books, place: BlockContext, change: Change, key: bytes, over
     for asset, amount in outturn.items():
         row = _over(books, subject, asset, identifier)
         row = _taking(row, over, min((row.all_take or row.takes) + amount, EVERYTHING))
-        change_over(books, place, identifier, subject, asset, row)
+        change_over(books, block, identifier, subject, asset, row)
     row = replace(over, holds=holds, base=base if holds else EVERYTHING, all_hold=all_hold)
-    change_over(books, place, identifier, subject, change.asset, _taking(row, over, min(takes, EVERYTHING)))
+    change_over(books, block, identifier, subject, change.asset, _taking(row, over, min(takes, EVERYTHING)))
 
 
 def _taking(row: OrderOver, like: OrderOver, amount: int) -> OrderOver:
     return replace(row, all_take=amount) if like.all_take else replace(row, takes=amount)
 
 
-def _forget(books: Books, place: BlockContext, change: Change, key: bytes, row: Restated) -> None:
+def _forget(books: Books, block: BlockContext, change: Change, key: bytes, row: Restated) -> None:
     if key == Restated.key(key[1:65], scope_of(books, change.asset)):
         books.put(Restated, key, None)
 

@@ -56,7 +56,7 @@ def _subject_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         return
     subjects, holders = _accounts_by_subject(read, accounts), HolderSearch(read, accounts)
     for identifier, row in read.indexed(ORDERS_NAMING, {*subjects, EVERYBODY}):
-        if not _is_listed(row, read.place.time_ms):
+        if not _is_listed(row, read.block.time_ms):
             continue
         if row.account:
             account = row.account if row.account in accounts else b""
@@ -104,7 +104,7 @@ def _is_listed(row: OrderRow, now_ms: int) -> bool:
 
 
 def _subject_task(read: Reading, identifier: bytes, row: OrderRow, account: bytes, accounts: set[bytes]) -> TaskLine:
-    now_ms, sentence = read.place.time_ms, f"{name_of(identifier)}: {order_text(read, row)}"
+    now_ms, sentence = read.block.time_ms, f"{name_of(identifier)}: {order_text(read, row)}"
     is_in_force = row.stands_at(now_ms)
     is_in_time = now_ms <= row.appeal_until_ms if row.appeal_until_ms else is_in_force
     is_of_customer = not row.account and row.party not in (b"", holder_of(read.books, account))
@@ -123,7 +123,7 @@ def _subject_task(read: Reading, identifier: bytes, row: OrderRow, account: byte
 def _review_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the recently appealed orders that these accounts have signed."""
     for identifier, row in read.indexed(APPEALED_ORDERS, accounts):
-        if read.place.time_ms < row.appeals[-1].time_ms + _REVIEW_MS:
+        if read.block.time_ms < row.appeals[-1].time_ms + _REVIEW_MS:
             others = f" and {len(row.appeals) - 1} more" if row.appeals[1:] else ""
             what = f"{name_of(identifier)} was appealed by {read.called(row.appeals[-1].party)}{others}"
             for account in sorted(accounts & {row.authority, row.approver}):

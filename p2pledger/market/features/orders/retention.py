@@ -19,9 +19,9 @@ def _finished_ms(books: Books, key: bytes, row: OrderRow) -> int | None:
     return max(row.ended_ms, row.appeal_until_ms) if row.status is OrderStatus.EXECUTED else row.ended_ms
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: OrderRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: OrderRow) -> int:
     books.put(OrderRow, key, None)
-    remember(books, place, key, row.expires_ms // DAY_MS)
+    remember(books, block, key, row.expires_ms // DAY_MS)
     return 1
 
 

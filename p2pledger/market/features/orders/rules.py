@@ -102,16 +102,16 @@ class OrderRule:
         yield operation.authority
         yield operation.approver
 
-    def execute(self, books: Books, operation: Order, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Order, block: BlockContext) -> None:
         asset = operation.asset or None
-        permissions.require(books, place, operation.authority, operation.code, asset=asset, amount=operation.quantity)
+        permissions.require(books, block, operation.authority, operation.code, asset=asset, amount=operation.quantity)
         require_approver(books, operation.authority, operation.approver)
         identifier = operation.id
         if books.row(OrderRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
         for moment in (operation.expires_ms, operation.appeal_until_ms):
-            if moment and moment < place.time_ms:
+            if moment and moment < block.time_ms:
                 raise Refused(Reason.ORDER_EXPIRED)
         _require_fitting(operation)
         _require_scope(books, operation)
@@ -124,8 +124,8 @@ class OrderRule:
             operation.asset,
             operation.quantity,
             operation.document,
-            place.height,
-            place.time_ms,
+            block.height,
+            block.time_ms,
             operation.expires_ms,
             operation.appeal_until_ms,
             operation.consumes,
@@ -135,18 +135,18 @@ class OrderRule:
             only=operation.only,
         )
         if order.power is Power.RELEASE:
-            _lift(books, place, identifier, order)
+            _lift(books, block, identifier, order)
             return
         stops_shares = order.power is Power.FREEZE and order.catches_later
-        if order.party and not (order.account or stops_shares) and place.has(Gate.CUSTOMERS_ARE_OWNERS):
-            segregate_for_order(books, place, order.party, order.asset)
+        if order.party and not (order.account or stops_shares) and block.has(Gate.CUSTOMERS_ARE_OWNERS):
+            segregate_for_order(books, block, order.party, order.asset)
         _enter(books, identifier, order)
-        may_wait = (order.party or order.account) and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
+        may_wait = (order.party or order.account) and block.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
         if may_wait and converting_assets(books):
-            _apply_or_defer(self._catalogue, books, place, identifier, order)
+            _apply_or_defer(self._catalogue, books, block, identifier, order)
         else:
-            _apply(self._catalogue, books, place, identifier, order)
-        _end_if_executed(books, place, identifier)
+            _apply(self._catalogue, books, block, identifier, order)
+        _end_if_executed(books, block, identifier)
 
 
 def _enter(books: Books, identifier: bytes, order: OrderRow) -> None:
@@ -156,38 +156,38 @@ def _enter(books: Books, identifier: bytes, order: OrderRow) -> None:
 
 
 def _apply(
-    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left_out: bytes = b""
+    catalogue: Catalogue, books: Books, block: BlockContext, identifier: bytes, order: OrderRow, left_out: bytes = b""
 ) -> None:
-    limits = OrderLimits(books, place)
+    limits = OrderLimits(books, block)
     if order.takes:
-        effects = seize(catalogue, books, place, identifier, order, limits, left_out)
+        effects = seize(catalogue, books, block, identifier, order, limits, left_out)
         stored = _require_order(books, identifier)
         books.put(OrderRow, identifier, replace(stored, effects=(*stored.effects, *effects)))
     else:
-        begin_summing(books, place)
-        _freeze(books, place, identifier, order, left_out)
+        begin_summing(books, block)
+        _freeze(books, block, identifier, order, left_out)
     limits.require_room(_require_order(books, identifier))
 
 
-def _end_if_executed(books: Books, place: BlockContext, identifier: bytes) -> None:
+def _end_if_executed(books: Books, block: BlockContext, identifier: bytes) -> None:
     order = _require_order(books, identifier)
     if order.takes and not order.over and order.status is OrderStatus.STANDING:
-        end_order(books, place, identifier, order, OrderStatus.EXECUTED)
+        end_order(books, block, identifier, order, OrderStatus.EXECUTED)
 
 
-def _end(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
+def _end(books: Books, block: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
     """End a regulatory order.
 
     If the order was deferred, schedule its task again, even if that task was parked or cancelled. Record dates cannot
     end until the task has run.
     """
-    end_order(books, place, identifier, order, status)
+    end_order(books, block, identifier, order, status)
     if books.row(DeferredOrder, DeferredOrder.key(identifier)) is not None:
         schedule(books, 0, DueKind.SPREAD_FREEZE, identifier)
 
 
 def _apply_or_defer(
-    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow
+    catalogue: Catalogue, books: Books, block: BlockContext, identifier: bytes, order: OrderRow
 ) -> None:
     """Apply an order as far as no conversion is in its way, and defer the rest (``deferral.py``)."""
     visits_all = not order.asset and (order.takes or not order.catches_later)
@@ -199,32 +199,32 @@ def _apply_or_defer(
         return has_no_others or must_wait(books)
 
     with suppress_rule_errors(is_due_to_conversion):
-        _apply(catalogue, books, place, identifier, order, left_out)
+        _apply(catalogue, books, block, identifier, order, left_out)
     if must_wait(books):
         books.roll_back_to(mark)
-        _defer(books, place, identifier, order)
+        _defer(books, block, identifier, order)
     elif left_out:
-        _defer(books, place, identifier, replace(order, asset=left_out))
+        _defer(books, block, identifier, replace(order, asset=left_out))
 
 
-def _defer(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
+def _defer(books: Books, block: BlockContext, identifier: bytes, order: OrderRow) -> None:
     if not order.catches_later and not any(holdings_in(books, order)):
         raise Refused(Reason.ORDER_SHORT)
-    _hold(books, place, identifier, order)
-    OrderLimits(books, place).require_room(_require_order(books, identifier))
+    _hold(books, block, identifier, order)
+    OrderLimits(books, block).require_room(_require_order(books, identifier))
     is_converting = order.asset in converting_assets(books)
-    units_ms = old_units_until_ms(books, order.asset, place.time_ms) - 1 if is_converting else place.time_ms
+    units_ms = old_units_until_ms(books, order.asset, block.time_ms) - 1 if is_converting else block.time_ms
     books.put(DeferredOrder, DeferredOrder.key(identifier), DeferredOrder(order.asset, units_ms))
     schedule(books, 0, DueKind.SPREAD_FREEZE, identifier)
 
 
-def _hold(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
-    begin_summing(books, place)
-    _freeze(books, place, identifier, replace(order, quantity=0, catches_later=True))
+def _hold(books: Books, block: BlockContext, identifier: bytes, order: OrderRow) -> None:
+    begin_summing(books, block)
+    _freeze(books, block, identifier, replace(order, quantity=0, catches_later=True))
 
 
 def _execute_deferred(
-    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow, deferred: DeferredOrder
+    catalogue: Catalogue, books: Books, block: BlockContext, identifier: bytes, order: OrderRow, deferred: DeferredOrder
 ) -> None:
     """Execute a deferred order, which can no longer be refused.
 
@@ -233,21 +233,21 @@ def _execute_deferred(
     """
     if deferred.asset:
         require_asset(books, deferred.asset)  # This postpones the task.
-    parts = take_parts(books, place, identifier, order, deferred)
+    parts = take_parts(books, block, identifier, order, deferred)
     # A seizure has ended if it has lost its last row.
     _enter(books, identifier, replace(order, over=_require_order(books, identifier).over))
     for part in parts:
         for attempt in (part, replace(part, quantity=0)):
             mark = books.savepoint()
             try:
-                _apply(catalogue, books, place, identifier, attempt)
+                _apply(catalogue, books, block, identifier, attempt)
             except Refused as refusal:
                 books.roll_back_to(mark)
                 if refusal.reason is Reason.ORDER_SHORT:
                     continue
-                _hold(books, place, identifier, part)
+                _hold(books, block, identifier, part)
             break
-    _end_if_executed(books, place, identifier)
+    _end_if_executed(books, block, identifier)
 
 
 def _require_order(books: Books, identifier: bytes) -> OrderRow:
@@ -325,19 +325,19 @@ def _require_scope(books: Books, operation: Order) -> None:
             raise Refused(Reason.BAD_ORDER, rule="the target is in the scope")
 
 
-def _lift(books: Books, place: BlockContext, identifier: bytes, release: OrderRow) -> None:
+def _lift(books: Books, block: BlockContext, identifier: bytes, release: OrderRow) -> None:
     lifted = _require_order(books, release.lifts)
-    if not lifted.stands_at(place.time_ms):
+    if not lifted.stands_at(block.time_ms):
         raise Refused(Reason.ORDER_ENDED, rule=name_of(release.lifts))
-    _end(books, place, release.lifts, lifted, OrderStatus.LIFTED)
+    _end(books, block, release.lifts, lifted, OrderStatus.LIFTED)
     if (stop := current_stop(books)) is not None and stop.order == release.lifts:
-        books.put(MarketStop, STOP_KEY, replace(stop, until_ms=place.time_ms))
-        schedule(books, place.time_ms + 1, DueKind.ORDER_EXPIRY, stop.order)  # It asks for the block that resumes.
-    done = replace(release, status=OrderStatus.EXECUTED, ended_height=place.height, ended_ms=place.time_ms)
+        books.put(MarketStop, STOP_KEY, replace(stop, until_ms=block.time_ms))
+        schedule(books, block.time_ms + 1, DueKind.ORDER_EXPIRY, stop.order)  # It asks for the block that resumes.
+    done = replace(release, status=OrderStatus.EXECUTED, ended_height=block.height, ended_ms=block.time_ms)
     books.put(OrderRow, identifier, done)
 
 
-def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left_out: bytes = b"") -> None:
+def _freeze(books: Books, block: BlockContext, identifier: bytes, order: OrderRow, left_out: bytes = b"") -> None:
     """Write the rows of a freeze: one for its subject if it covers later credits, else one for each existing
     holding.
     """
@@ -346,32 +346,32 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
         subject, all_accounts = subject_of(order)
         if all_accounts:
             accounts_under(books, subject)
-            if quantity < EVERYTHING and count_accounts(books, place, subject) > MAX_ACCOUNTS_TOGETHER:
+            if quantity < EVERYTHING and count_accounts(books, block, subject) > MAX_ACCOUNTS_TOGETHER:
                 raise Refused(Reason.ORDER_TOO_WIDE)
-        is_staked = place.spec.engine in ("pos", "dpos") and place.has(Gate.FROZEN_MONEY_CANNOT_STAKE)
+        is_staked = block.spec.engine in ("pos", "dpos") and block.has(Gate.FROZEN_MONEY_CANNOT_STAKE)
         if is_staked and not order.asset and not order.takes and Bucket.FREE in order.buckets:
             books.put(NativeFreeze, NativeFreeze.key(subject, identifier), NativeFreeze(all_accounts, order.expires_ms))
     else:
         subject, all_accounts = NOBODY, True
     if order.catches_later:
         row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
-        change_over(books, place, identifier, subject, order.asset or EVERY_ASSET, row)
+        change_over(books, block, identifier, subject, order.asset or EVERY_ASSET, row)
         return
     holdings = dict(holdings_in(books, order, left_out))
     converting = converting_among(books, holdings)
-    if converting and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    if converting and block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         require_asset(books, converting)  # This defers the order.
     elif order.asset or not converting:
-        _spread(books, place, identifier, order, holdings)
+        _spread(books, block, identifier, order, holdings)
     elif sum(map(len, holdings.values())) > _MOST_SPREAD:
         raise Refused(Reason.ORDER_TOO_WIDE)
     else:  # The balances are a mix of old and new units, so it holds everything until they can be read.
         row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
-        change_over(books, place, identifier, subject, EVERY_ASSET, row)
-        schedule(books, place.time_ms, DueKind.SPREAD_FREEZE, identifier)
+        change_over(books, block, identifier, subject, EVERY_ASSET, row)
+        schedule(books, block.time_ms, DueKind.SPREAD_FREEZE, identifier)
 
 
-def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, reference: bytes) -> int:
+def execute_deferred(catalogue: Catalogue, books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: applies an order that was made during a conversion to the holdings that exist after it."""
     order, deferred = books.row(OrderRow, reference), books.row(DeferredOrder, DeferredOrder.key(reference))
     if deferred is not None:
@@ -379,10 +379,10 @@ def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, re
         for key, closure in list(books.rows(Closure)):
             if closure.is_held:  # Its record date may have waited for this order.
                 schedule_resumption(books, key[1:17])
-    if order is None or not order.stands_at(place.time_ms):
+    if order is None or not order.stands_at(block.time_ms):
         return 1
     if deferred is not None:
-        _execute_deferred(catalogue, books, place, reference, order, deferred)
+        _execute_deferred(catalogue, books, block, reference, order, deferred)
         return _MOST_SPREAD
     # Rules version 5 defers only a freeze of all assets.
     if converting := converting_assets(books):
@@ -390,8 +390,8 @@ def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, re
         return 1
     mark = books.savepoint()
     try:
-        change_over(books, place, reference, subject_of(order)[0], EVERY_ASSET, OrderOver())
-        _spread(books, place, reference, order, dict(holdings_in(books, order)))
+        change_over(books, block, reference, subject_of(order)[0], EVERY_ASSET, OrderOver())
+        _spread(books, block, reference, order, dict(holdings_in(books, order)))
     except Refused as refusal:
         if refusal.reason is Reason.ORDER_TOO_WIDE:  # It goes on holding everything.
             books.roll_back_to(mark)
@@ -399,18 +399,18 @@ def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, re
 
 
 def _spread(
-    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, holdings: Mapping[bytes, list[bytes]]
+    books: Books, block: BlockContext, identifier: bytes, order: OrderRow, holdings: Mapping[bytes, list[bytes]]
 ) -> None:
     quantity, spread = order.quantity or EVERYTHING, 0
     for asset, accounts in holdings.items():
         is_all = quantity == EVERYTHING
-        parts = dict.fromkeys(accounts, EVERYTHING) if is_all else parts_to_hold(books, place, order, asset, accounts)
+        parts = dict.fromkeys(accounts, EVERYTHING) if is_all else parts_to_hold(books, block, order, asset, accounts)
         spread += len(parts)
         if spread > _MOST_SPREAD:
             raise Refused(Reason.ORDER_TOO_WIDE)
         for account, amount in parts.items():
             row = OrderOver(holds=amount, base=books.holding(asset, account).total)
-            change_over(books, place, identifier, account, asset, row)
+            change_over(books, block, identifier, account, asset, row)
     if not cover_notes(books, identifier, subject_of(order)[0], order.asset) and not spread:
         raise Refused(Reason.ORDER_SHORT)
 
@@ -430,24 +430,24 @@ class AppealRule:
     def must_sign(self, books: Books, operation: Appeal) -> Iterator[bytes]:
         yield operation.party
 
-    def execute(self, books: Books, operation: Appeal, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Appeal, block: BlockContext) -> None:
         identifier, party = operation.order, operation.party
         order = _require_order(books, identifier)
-        permissions.require(books, place, party, operation.code)
-        can_be = order.stands_at(place.time_ms) or (order.status is OrderStatus.EXECUTED and order.appeal_until_ms)
+        permissions.require(books, block, party, operation.code)
+        can_be = order.stands_at(block.time_ms) or (order.status is OrderStatus.EXECUTED and order.appeal_until_ms)
         if not can_be:
             raise Refused(Reason.ORDER_ENDED, rule=name_of(identifier))
-        if order.appeal_until_ms and place.time_ms > order.appeal_until_ms:
+        if order.appeal_until_ms and block.time_ms > order.appeal_until_ms:
             raise Refused(Reason.BAD_APPEAL, rule="the time for appeals has passed")
-        if not _concerns(books, place, order, party):
+        if not _concerns(books, block, order, party):
             raise Refused(Reason.BAD_APPEAL, rule="the order does not concern the party")
         if any(appeal.party == party for appeal in order.appeals) or len(order.appeals) >= MAX_APPEALS:
             raise Refused(Reason.BAD_APPEAL, rule="it was appealed against")
-        appeal = AppealRow(party, operation.document, place.height, place.time_ms)
+        appeal = AppealRow(party, operation.document, block.height, block.time_ms)
         books.put(OrderRow, identifier, replace(order, appeals=(*order.appeals, appeal)))
 
 
-def _concerns(books: Books, place: BlockContext, order: OrderRow, party: bytes) -> bool:
+def _concerns(books: Books, block: BlockContext, order: OrderRow, party: bytes) -> bool:
     if order.account:
         return party in (order.account, party_of(books, order.account), beneficial_owner_of(books, order.account))
     if order.party:
@@ -460,15 +460,15 @@ def _concerns(books: Books, place: BlockContext, order: OrderRow, party: bytes) 
         account in held or books.holding(order.asset, account).total
         for account in {party, *accounts_of(books, party), *sub_accounts_of(books, party)}
     )
-    return is_direct or (place.has(Gate.CUSTOMERS_ARE_OWNERS) and has_share(books, place, party, order.asset))
+    return is_direct or (block.has(Gate.CUSTOMERS_ARE_OWNERS) and has_share(books, block, party, order.asset))
 
 
-def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_order(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: expires an order. The cost is the number of its rows, and a part of its party's accounts."""
     order = books.row(OrderRow, reference)
     if order is None or order.status is not OrderStatus.STANDING:
         return 1
-    _end(books, place, reference, order, OrderStatus.EXPIRED)
-    is_wide = order.party and not order.account and place.has(Gate.BOUNDED_ORDERS)
+    _end(books, block, reference, order, OrderStatus.EXPIRED)
+    is_wide = order.party and not order.account and block.has(Gate.BOUNDED_ORDERS)
     accounts = sum(1 for _ in accounts_of(books, order.party)) if is_wide else 0
     return max(1, len(order.over)) + accounts // _ACCOUNTS_A_UNIT

@@ -106,7 +106,7 @@ def holdings_in(books: Books, order: OrderRow, left_out: bytes = b"") -> Iterato
 def seize(
     catalogue: Catalogue,
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     order: OrderRow,
     limits: OrderLimits | None = None,
@@ -120,18 +120,18 @@ def seize(
     """
     effects: list[Effect] = []
     waits: dict[tuple[bytes, bytes], list[Attachment]] = {}
-    left, limits = order.quantity or EVERYTHING, limits or OrderLimits(books, place)
+    left, limits = order.quantity or EVERYTHING, limits or OrderLimits(books, block)
     # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
-    is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
+    is_exact = block.has(Gate.EXPIRED_ORDERS_YIELD) or block.is_rerun
     named, skipped = _named_spots(books, order), b""
     for asset, holders in list(holdings_in(books, order, left_out)):
         require_asset(books, asset)  # It may be converting.
         if len(seizures_in(books, asset)) >= MAX_NOTES:
             raise Refused(Reason.ORDER_TOO_WIDE, rule=CLOSED_RULE)
-        accounts = [each for each in holders if order.account or not is_segregated(books, place, each)]
+        accounts = [each for each in holders if order.account or not is_segregated(books, block, each)]
         skipped = min({*holders} - {*accounts}, default=skipped)
         for account in accounts if is_exact else ():
-            _end_expired(books, place, asset, account)
+            _end_expired(books, block, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}
         for group, bucket in product(partition_program_accounts(books, accounts), order.buckets):
             for account in group:
@@ -140,7 +140,7 @@ def seize(
                     part = min(left, reserved - attached[account].get(spot, 0))
                     if not part or (part < 0 and is_exact):
                         continue
-                    part, prior = _reach(catalogue, books, place, identifier, order, asset, account, spot, part, limits)
+                    part, prior = _reach(catalogue, books, block, identifier, order, asset, account, spot, part, limits)
                     if prior is not None:
                         for receiver in _receivers(books, order, account, asset, spot, prior):
                             waits.setdefault(receiver, []).append(Attachment(spot, part, reserved))
@@ -152,9 +152,9 @@ def seize(
                     if not left and is_exact:
                         break
     for (account, asset), attachments in waits.items():
-        change_over(books, place, identifier, account, asset, OrderOver(attached=tuple(attachments)))
+        change_over(books, block, identifier, account, asset, OrderOver(attached=tuple(attachments)))
     if order.catches_later and left:
-        _catch(books, place, identifier, order, left)
+        _catch(books, block, identifier, order, left)
     elif (order.quantity and left) or not effects:
         raise Refused(Reason.ORDER_SHORT, rule=f"program {skipped[:8].hex()} is not named" if skipped else "")
     return tuple(effects)
@@ -180,18 +180,18 @@ def _amounts(books: Books, order: OrderRow, named: list[Spot], bucket: Bucket) -
             yield spot, amount_in(books, order.asset, order.account, spot)
 
 
-def _end_expired(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
+def _end_expired(books: Books, block: BlockContext, asset: bytes, account: bytes) -> None:
     """End the expired orders that are attached to a holding, whose expiry tasks still wait in the queue."""
     for key, over in list(books.rows(OrderOver, account + asset)):
         order = books.row(OrderRow, key[48:]) if over.attached else None
-        if order is not None and not order.stands_at(place.time_ms):
-            end_order(books, place, key[48:], order, OrderStatus.EXPIRED)
+        if order is not None and not order.stands_at(block.time_ms):
+            end_order(books, block, key[48:], order, OrderStatus.EXPIRED)
 
 
 def _reach(
     catalogue: Catalogue,
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     order: OrderRow,
     asset: bytes,
@@ -208,40 +208,40 @@ def _reach(
     if outcome is Outcome.REFUSED:
         raise Refused(Reason.OUT_OF_REACH, rule=f"{spot.bucket.name.lower()} x {order.power.name.lower()}")
     if spot == FREE_SPOT:
-        if not order.account and place.has(Gate.CUSTOMERS_ARE_OWNERS):
-            amount = min(amount, catchable(books, place, asset, account))
-        loss = amount - catchable(books, place, asset, account)
-        if loss > 0 and place.has(Gate.PAGED_SEIZURES):  # The house's units do not suffice.
+        if not order.account and block.has(Gate.CUSTOMERS_ARE_OWNERS):
+            amount = min(amount, catchable(books, block, asset, account))
+        loss = amount - catchable(books, block, asset, account)
+        if loss > 0 and block.has(Gate.PAGED_SEIZURES):  # The house's units do not suffice.
             require_no_seizure(books, account, asset)
-            is_closed = place.has(Gate.EVENTS_IN_DATE_ORDER) and require_asset(books, asset).flags & AssetFlag.CLOSED
+            is_closed = block.has(Gate.EVENTS_IN_DATE_ORDER) and require_asset(books, asset).flags & AssetFlag.CLOSED
             if not limits.admits_customers(asset, account):
                 if is_closed and is_record_date_held(books, order.entered_ms):
                     raise Refused(Reason.ORDER_TOO_WIDE, rule=CLOSED_RULE)
-                take_free(books, place, order, asset, account, amount - loss, identifier)
+                take_free(books, block, order, asset, account, amount - loss, identifier)
                 begin_seizing(books, account, asset, order.target, loss)
                 return amount, None
             losses = in_proportion(dict(beneficiaries_of(books, account, asset)), loss) if is_closed else {}
             notes = (order.seized(account, account, units, who) for who, units in losses.items())
-            note_seized(books, place, asset, notes)
-        take_free(books, place, order, asset, account, amount, identifier)
+            note_seized(books, block, asset, notes)
+        take_free(books, block, order, asset, account, amount, identifier)
         return amount, None
     keeper = catalogue.encumbrancer_of(books, spot)
     assert keeper is not None, "units are encumbered, and nothing keeps them"
     if keeper.withdraw is not None:
-        if keeper.reduce is None or not keeper.reduce(books, place, spot.reference, asset, amount):
-            keeper.withdraw(books, place, spot.reference)
+        if keeper.reduce is None or not keeper.reduce(books, block, spot.reference, asset, amount):
+            keeper.withdraw(books, block, spot.reference)
         # Orders that catch freed units come first, so fewer may be left.
-        amount = min(amount, catchable(books, place, asset, account))
-        take_free(books, place, order, asset, account, amount, identifier)
+        amount = min(amount, catchable(books, block, asset, account))
+        take_free(books, block, order, asset, account, amount, identifier)
         return amount, None
     if outcome is Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT:
         if keeper.pass_title is not None:
             keeper.pass_title(books, spot.reference, account, order.target, amount, asset)
         # The encumbrance stays on the units, unless the target is their controller, which gets them free.
         kept = FREE_SPOT if spot.reference == order.target else spot
-        note_seized(books, place, asset, [order.seized(account, order.target, amount)])
+        note_seized(books, block, asset, [order.seized(account, order.target, amount)])
         purpose = Purpose(order, identifier)
-        move(books, place, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code, purpose))
+        move(books, block, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code, purpose))
         return amount, None
     return amount, keeper
 
@@ -264,7 +264,7 @@ def _receivers(
 
 def take_free(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     order: OrderRow,
     asset: bytes,
     account: bytes,
@@ -272,14 +272,14 @@ def take_free(
     identifier: bytes = b"",
 ) -> None:
     """Move free units to the target. ``identifier`` names the order in statements."""
-    for movement in taking(books, place, identifier, order, asset, account, amount):
-        move(books, place, movement)
+    for movement in taking(books, block, identifier, order, asset, account, amount):
+        move(books, block, movement)
 
 
-def _catch(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left: int) -> None:
+def _catch(books: Books, block: BlockContext, identifier: bytes, order: OrderRow, left: int) -> None:
     """Make an order seize the remaining quantity from later credits."""
     subject, all_accounts = subject_of(order)
     asset = order.asset or EVERY_ASSET
     over = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
     more = replace(over, all_take=left) if all_accounts else replace(over, takes=left)
-    change_over(books, place, identifier, subject, asset, more)
+    change_over(books, block, identifier, subject, asset, more)

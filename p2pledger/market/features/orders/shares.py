@@ -40,17 +40,17 @@ def _continue(books: Books, row: Seizing) -> None:
     schedule(books, 0, DueKind.SEIZE_SHARES, reference)
 
 
-def finish_seizures(books: Books, place: BlockContext, budget: int) -> bool:
+def finish_seizures(books: Books, block: BlockContext, budget: int) -> bool:
     """Run the queued tasks of seizures, because a record date has passed. Return whether none is left."""
     while task := next((key for key, _ in books.rows(Due, _TASKS)), None):
         if budget <= 0:
             return False
         books.put(Due, task, None)
-        budget -= seize_shares(books, place, task[-32:])
+        budget -= seize_shares(books, block, task[-32:])
     return True
 
 
-def seize_shares(books: Books, place: BlockContext, reference: bytes) -> int:
+def seize_shares(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: seizes the shares of the next customers of an omnibus account."""
     if (row := books.row(Seizing, Seizing.key(reference))) is None:
         return 1
@@ -65,7 +65,7 @@ def seize_shares(books: Books, place: BlockContext, reference: bytes) -> int:
             taken += part
     if amount := taken - row.taken:
         spots = account, FREE_SPOT, row.target, FREE_SPOT
-        move(books, place, Movement(asset, *spots, amount, Cause.ORDER, Order.code, Purpose(row)))
+        move(books, block, Movement(asset, *spots, amount, Cause.ORDER, Order.code, Purpose(row)))
     if taken < row.loss and len(page) == SHARE_PAGE:
         _continue(books, replace(row, after=page[-1][0][48:], seen=seen, taken=taken))
     return _PAGE_COST

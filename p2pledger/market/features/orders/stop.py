@@ -63,9 +63,9 @@ class StopMarketRule:
         yield operation.authority
         yield operation.approver
 
-    def execute(self, books: Books, operation: StopMarket, place: BlockContext) -> None:
-        identifier, until_ms, now_ms = operation.id, operation.expires_ms, place.time_ms
-        permissions.require(books, place, operation.authority, operation.code)
+    def execute(self, books: Books, operation: StopMarket, block: BlockContext) -> None:
+        identifier, until_ms, now_ms = operation.id, operation.expires_ms, block.time_ms
+        permissions.require(books, block, operation.authority, operation.code)
         require_approver(books, operation.authority, operation.approver)
         if books.row(OrderRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
@@ -78,10 +78,10 @@ class StopMarketRule:
         if until_ms > stop.series_ms + MAX_SERIES_MS:
             raise Refused(Reason.BAD_ORDER, "after 30 days of stops the market opens for a day")
         if former and (replaced := books.row(OrderRow, former.order)) and replaced.stands_at(now_ms):
-            end_order(books, place, former.order, replaced, OrderStatus.LIFTED)
+            end_order(books, block, former.order, replaced, OrderStatus.LIFTED)
         order = OrderRow(
             Power.FREEZE, operation.authority, operation.approver, party=b"", account=b"", asset=b"", quantity=0,
-            document=operation.document, entered_height=place.height, entered_ms=now_ms, expires_ms=until_ms,
+            document=operation.document, entered_height=block.height, entered_ms=now_ms, expires_ms=until_ms,
             appeal_until_ms=0, consumes=(), catches_later=True, target=b"", lifts=b"",
         )  # fmt: skip
         books.put(OrderRow, identifier, order)
@@ -103,18 +103,18 @@ def _following(books: Books, stop: MarketStop) -> MarketStop:
     )
 
 
-def require_open(books: Books, place: BlockContext, operation: Operation) -> None:
+def require_open(books: Books, block: BlockContext, operation: Operation) -> None:
     """Refuse with ``market_stopped`` if a stop suspends this operation."""
     if (stop := current_stop(books)) is None or operation.is_allowed_in_market_stop():
         return
     closes_book = isinstance(operation, SetBookPhase) and operation.phase is BookPhase.CLOSED
-    if not (closes_book and place.has(Gate.DAY_ORDERS_END_WITH_DAY)):
+    if not (closes_book and block.has(Gate.DAY_ORDERS_END_WITH_DAY)):
         raise Refused(Reason.MARKET_STOPPED, name_of(stop.order))
 
 
-def resume_market(books: Books, place: BlockContext, stop: MarketStop) -> bool:
+def resume_market(books: Books, block: BlockContext, stop: MarketStop) -> bool:
     """Queue a page of the tasks of a stop that has ended. Return whether business goes on in this block."""
     if resume_postponed(books, RESUME_PAGE) == RESUME_PAGE:
         return False
-    books.put(MarketStop, STOP_KEY, replace(stop, resumed_ms=place.time_ms))
+    books.put(MarketStop, STOP_KEY, replace(stop, resumed_ms=block.time_ms))
     return True

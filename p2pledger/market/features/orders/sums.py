@@ -25,16 +25,16 @@ ENCUMBRANCE_PAGE: Final = 1_024
 _ROWS_PER_UNIT: Final = 32
 
 
-def begin_summing(books: Books, place: BlockContext) -> None:
+def begin_summing(books: Books, block: BlockContext) -> None:
     """Start building the sums of paid-in and pledged units, if the network has none. The first page is added at
     once.
     """
-    if place.has(Gate.BOUNDED_ORDERS) and books.row(Summed, SUMMED_KEY) is None:
+    if block.has(Gate.BOUNDED_ORDERS) and books.row(Summed, SUMMED_KEY) is None:
         books.put(Summed, SUMMED_KEY, Summed())
-        sum_buckets(books, place, bytes(32))
+        sum_buckets(books, block, bytes(32))
 
 
-def sum_buckets(books: Books, place: BlockContext, reference: bytes) -> int:
+def sum_buckets(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: adds the next page of encumbrances to the sums of paid-in and pledged units."""
     summed = books.row(Summed, SUMMED_KEY)
     if summed is None or summed.is_complete:
@@ -47,7 +47,7 @@ def sum_buckets(books: Books, place: BlockContext, reference: bytes) -> int:
         books.put(Summed, SUMMED_KEY, Summed(is_complete=True))
     else:
         books.put(Summed, SUMMED_KEY, Summed(page[-1][0]))
-        schedule(books, place.time_ms, DueKind.SUM_BUCKETS, reference)
+        schedule(books, block.time_ms, DueKind.SUM_BUCKETS, reference)
     return 1 + len(page) // _ROWS_PER_UNIT
 
 

@@ -112,7 +112,7 @@ def explain(read: Reading, fields: Fields) -> Decision:
     read.require_account(who)
     if party_of(read.known, who) is None:
         read.scope.require("the permissions of", [who])  # They would name its owner.
-    found = permissions.explain(read.books, read.place, who, code, asset=asset or None, amount=amount)
+    found = permissions.explain(read.books, read.block, who, code, asset=asset or None, amount=amount)
     return Decision(
         who,
         found.party or b"",

@@ -34,8 +34,8 @@ class TrustIssuerRule:
     def must_sign(self, books: Books, operation: TrustIssuer) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: TrustIssuer, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: TrustIssuer, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         if books.row(Party, operation.issuer) is None:
             raise Refused(Reason.UNKNOWN_PARTY)
         key = topic_key(operation.topic) + operation.issuer
@@ -58,8 +58,8 @@ class IssueClaimRule:
     def must_sign(self, books: Books, operation: IssueClaim) -> Iterator[bytes]:
         yield operation.issuer
 
-    def execute(self, books: Books, operation: IssueClaim, place: BlockContext) -> None:
-        permissions.require(books, place, operation.issuer, operation.code)
+    def execute(self, books: Books, operation: IssueClaim, block: BlockContext) -> None:
+        permissions.require(books, block, operation.issuer, operation.code)
         key = topic_key(operation.topic)
         if books.row(Trusted, key + operation.issuer) is None:
             raise Refused(Reason.NOT_PERMITTED, rule=f"only those trusted in {operation.topic} state it")
@@ -67,9 +67,9 @@ class IssueClaimRule:
             raise Refused(Reason.UNKNOWN_ACCOUNT)
         if operation.topic == COUNTRY and not is_valid_country(operation.value):
             raise Refused(Reason.BAD_PARTY, rule="country (ISO 3166-1 alpha-2)")
-        if not holds_until(operation.until_ms, place.time_ms):
+        if not holds_until(operation.until_ms, block.time_ms):
             raise Refused(Reason.BAD_PARTY, rule="until_ms has passed")
-        row = Claim(operation.value, place.time_ms, operation.until_ms)
+        row = Claim(operation.value, block.time_ms, operation.until_ms)
         books.put(Claim, operation.subject + key + operation.issuer, row)
 
 
@@ -86,9 +86,9 @@ class RevokeClaimRule:
     def must_sign(self, books: Books, operation: RevokeClaim) -> Iterator[bytes]:
         yield acting_for(books, operation.issuer)
 
-    def execute(self, books: Books, operation: RevokeClaim, place: BlockContext) -> None:
-        permissions.require(books, place, acting_for(books, operation.issuer), operation.code)
-        if operation.topic == READERS and place.has(Gate.EXPELLED_KEEPERS_YIELD):
+    def execute(self, books: Books, operation: RevokeClaim, block: BlockContext) -> None:
+        permissions.require(books, block, acting_for(books, operation.issuer), operation.code)
+        if operation.topic == READERS and block.has(Gate.EXPELLED_KEEPERS_YIELD):
             require_unexpelled(books, [operation.issuer])
         key = operation.subject + topic_key(operation.topic) + operation.issuer
         if books.row(Claim, key) is None:

@@ -48,7 +48,7 @@ class AllocateRule:
             raise Refused(Reason.BAD_CUSTODY, rule="no omnibus account")
         yield row.owner
 
-    def execute(self, books: Books, operation: Allocate, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Allocate, block: BlockContext) -> None:
         account, asset, amount = operation.account, operation.asset, operation.amount
         source, target = operation.source, operation.target
         require_amount(amount)
@@ -56,16 +56,16 @@ class AllocateRule:
             raise Refused(Reason.SAME_ACCOUNT)
         require_asset(books, asset)
         house = holder_of(books, account)
-        permissions.require(books, place, house, operation.code, asset=asset, amount=amount)
+        permissions.require(books, block, house, operation.code, asset=asset, amount=amount)
         for party in (source, target):
             if party and (party == NOBODY or books.row(Party, party) is None):
                 raise Refused(Reason.UNKNOWN_PARTY)
-        for customer in filter(None, (source, target)) if place.has(Gate.TRADES_CHECKED_ALIKE) else ():
-            permissions.require_side(books, place, customer, operation.code, asset, amount, is_customer=True)
+        for customer in filter(None, (source, target)) if block.has(Gate.TRADES_CHECKED_ALIKE) else ():
+            permissions.require_side(books, block, customer, operation.code, asset, amount, is_customer=True)
         instruments.judge(books, asset)
         require_unrestricted(books, asset, "reallocation")
         if debited := sub_account_of(books, account, source):
-            segregate_if_free(books, place, account, asset, source)
+            segregate_if_free(books, block, account, asset, source)
             present = books.holding(asset, debited).free
         elif source:
             present = allocated(books, account, asset, source)
@@ -78,11 +78,11 @@ class AllocateRule:
                 raise Refused(Reason.ORDER_STOPS, "the omnibus account is frozen")
             require_no_seizure(books, account, asset)
         else:
-            require_unordered(books, place, account, asset, source, amount)
+            require_unordered(books, block, account, asset, source, amount)
         if holders.is_counted(books, asset):
-            holders.judge(books, place, asset, target or house, amount, source or house)
-        if target and place.has(Gate.CUSTOMERS_ARE_OWNERS) and _counts_credits(books, asset, target):
-            ensure_sub_account(books, place, account, target)
+            holders.judge(books, block, asset, target or house, amount, source or house)
+        if target and block.has(Gate.CUSTOMERS_ARE_OWNERS) and _counts_credits(books, asset, target):
+            ensure_sub_account(books, block, account, target)
         credited = sub_account_of(books, account, target)
         if not (debited or credited):
             reallocate(books, account, asset, source, target, amount)
@@ -91,7 +91,7 @@ class AllocateRule:
             reallocate(books, account, asset, source, b"", amount)
         is_pooled = bool(target) and not credited
         route = debited or account, FREE_SPOT, credited or account, FREE_SPOT
-        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code, is_for_customer=is_pooled))
+        move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation.code, is_for_customer=is_pooled))
         if is_pooled:
             reallocate(books, account, asset, b"", target, amount)
 

@@ -42,11 +42,11 @@ class SetPermissionRule:
     def must_sign(self, books: Books, operation: SetPermission) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetPermission, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetPermission, block: BlockContext) -> None:
         if operation.register and books.register(operation.register) is None:
             raise Refused(Reason.UNKNOWN_REGISTER)
-        require(books, place, operation.by, operation.code, register=operation.register or None)
-        put_permission(books, place, operation)
+        require(books, block, operation.by, operation.code, register=operation.register or None)
+        put_permission(books, block, operation)
 
 
 class DropPermissionRule:
@@ -62,15 +62,15 @@ class DropPermissionRule:
     def must_sign(self, books: Books, operation: DropPermission) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: DropPermission, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: DropPermission, block: BlockContext) -> None:
         present = require_permission(books, operation.name)
-        require(books, place, operation.by, operation.code, register=present.register or None)
+        require(books, block, operation.by, operation.code, register=present.register or None)
         if not is_setter(books, operation.by, present):
             raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
-        drop_permission(books, operation.name, place=place)
+        drop_permission(books, operation.name, block=block)
 
 
-def flag_assets(books: Books, place: BlockContext, reference: bytes) -> int:
+def flag_assets(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: updates the flag PERMISSIONED of the next assets. The cost is their number."""
     if (row := books.row(Flagging, Flagging.key())) is None:
         return 1
@@ -82,7 +82,7 @@ def flag_assets(books: Books, place: BlockContext, reference: bytes) -> int:
     )
     books.put(Flagging, Flagging.key(), following)
     if following is not None:
-        schedule(books, place.time_ms, DueKind.FLAG_ASSETS, reference)
+        schedule(books, block.time_ms, DueKind.FLAG_ASSETS, reference)
     return len(assets)
 
 

@@ -93,9 +93,9 @@ class RegisterPartyRule:
         yield operation.sponsor
         yield operation.party
 
-    def execute(self, books: Books, operation: RegisterParty, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RegisterParty, block: BlockContext) -> None:
         party, name = operation.party, operation.name
-        permissions.require(books, place, operation.sponsor, operation.code)
+        permissions.require(books, block, operation.sponsor, operation.code)
         sponsor = holder_of(books, operation.sponsor)
         is_operator = has_role(books, sponsor, Role.OPERATOR)
         require_account(books, party)
@@ -105,7 +105,7 @@ class RegisterPartyRule:
             raise Refused(Reason.ALREADY_REGISTERED, rule="the account belongs to a party")
         if present is not None and acting_for(books, present.sponsor) not in (NOBODY, sponsor) and not is_operator:
             raise Refused(Reason.ALREADY_REGISTERED, rule="the party has another sponsor")
-        roles = _require_sound(operation, place.rules_version)
+        roles = _require_sound(operation, block.rules_version)
         if operation.lei and owner_of(books, NameKind.LEI, operation.lei) not in (None, party):
             raise Refused(Reason.BAD_PARTY, rule="LEI of another party")
         changed = frozenset(roles) ^ frozenset(() if present is None else present.roles)
@@ -117,13 +117,13 @@ class RegisterPartyRule:
                 sponsor = NOBODY  # Its roles remain those of the genesis or the vote.
         if not is_operator and not changed <= GRANTED_BY_DEPOSITORIES:
             raise Refused(Reason.BAD_PARTY, rule="roles that this sponsor cannot give")
-        require_distinct(books, NameKind.PARTY, name, party, place.rules_version)
-        require_unlike_founders(books, place, name, party)
+        require_distinct(books, NameKind.PARTY, name, party, block.rules_version)
+        require_unlike_founders(books, block, name, party)
         if present is not None:
             free_name(books, NameKind.PARTY, present.name, party)
             if present.lei:
                 free_name(books, NameKind.LEI, present.lei, party)
-        take_name(books, NameKind.PARTY, name, party, place.rules_version)
+        take_name(books, NameKind.PARTY, name, party, block.rules_version)
         if operation.lei:
             take_name(books, NameKind.LEI, operation.lei, party)
         books.put(Party, party, Party(name, roles, operation.lei, operation.country, sponsor))
@@ -165,9 +165,9 @@ class RegisterAccountRule:
         yield operation.owner
         yield operation.custodian
 
-    def execute(self, books: Books, operation: RegisterAccount, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RegisterAccount, block: BlockContext) -> None:
         account, owner = operation.account, operation.owner
-        permissions.require(books, place, operation.custodian, operation.code)
+        permissions.require(books, block, operation.custodian, operation.code)
         require_account(books, account)
         if books.row(Owner, account) is not None:
             raise Refused(Reason.ALREADY_REGISTERED, rule="the account has an owner")
@@ -178,11 +178,11 @@ class RegisterAccountRule:
             raise Refused(Reason.BAD_CUSTODY, rule="a party's own account")
         require_fitting(books, operation)
         # An order over a party must be able to reach all of its accounts.
-        if (count := count_accounts(books, place, owner)) >= MOST_ACCOUNTS:
+        if (count := count_accounts(books, block, owner)) >= MOST_ACCOUNTS:
             raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MOST_ACCOUNTS} accounts")
         if owner != account:
             require_free_to_register(books, account)
-            orders.require_room_for_account(books, place, owner, count)
+            orders.require_room_for_account(books, block, owner, count)
 
         before = holder_of(books, account)
         books.put(
@@ -194,8 +194,8 @@ class RegisterAccountRule:
         if operation.kind is AccountKind.OMNIBUS:
             set_account_flag(books, account, AccountFlag.OMNIBUS, True)
         if before != owner:
-            merge_holder(books, place, account)
-            if place.has(Gate.FIRMS_MATCH) and not books.is_empty(Table.INSTRUCTIONS):
+            merge_holder(books, block, account)
+            if block.has(Gate.FIRMS_MATCH) and not books.is_empty(Table.INSTRUCTIONS):
                 schedule(books, 0, DueKind.REKEY_INSTRUCTIONS, account)
                 if books.row(KeyedAccount, KeyedAccount.key(account)) is not None:
                     books.put(KeyedAccount, KeyedAccount.key(account), None)
@@ -203,10 +203,10 @@ class RegisterAccountRule:
         orders.refresh_account(books, account)
 
 
-def merge_holder(books: Books, place: BlockContext, reference: bytes) -> int:
+def merge_holder(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: counts a registered account's holdings of the next assets as its owner's."""
-    if holders.merge_next(books, reference, MERGE_PAGE if place.has(Gate.PAGED_HOLDER_COUNTS) else None):
-        schedule(books, place.time_ms, DueKind.MERGE_HOLDER, reference)
+    if holders.merge_next(books, reference, MERGE_PAGE if block.has(Gate.PAGED_HOLDER_COUNTS) else None):
+        schedule(books, block.time_ms, DueKind.MERGE_HOLDER, reference)
     return _PAGE_COST
 
 

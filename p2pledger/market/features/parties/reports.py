@@ -69,7 +69,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             yield TaskLine("restricted", b"", account, 0, sentence)
         yield from _claim_tasks(read, account)
     for name, row in permissions_of(read.books):
-        if row.party in accounts and row.effect is Effect.DENY and holds_until(row.until_ms, read.place.time_ms):
+        if row.party in accounts and row.effect is Effect.DENY and holds_until(row.until_ms, read.block.time_ms):
             yield TaskLine("restricted", b"", row.party, row.until_ms, _denial_text(read, name, row))
 
 
@@ -84,9 +84,9 @@ def _sub_account_tasks(read: Reading, account: bytes, accounts: set[bytes]) -> I
 
 def _claim_tasks(read: Reading, account: bytes) -> Iterator[TaskLine]:
     for key, claim in islice(read.books.rows(Claim, account), _MAX_CLAIMS):
-        if claim.until_ms and abs(claim.until_ms - read.place.time_ms) <= EXPIRY_NOTICE_MS:
+        if claim.until_ms and abs(claim.until_ms - read.block.time_ms) <= EXPIRY_NOTICE_MS:
             topic = escape_invisible(key[32:48].rstrip(b"\0").decode())
-            state = "expires" if holds_until(claim.until_ms, read.place.time_ms) else "has expired"
+            state = "expires" if holds_until(claim.until_ms, read.block.time_ms) else "has expired"
             sentence = f'the claim "{topic}" {state}: if you need it, ask {read.called(key[48:])} to renew it'
             yield TaskLine("renew_claim", b"", account, claim.until_ms, sentence)
 
@@ -100,6 +100,6 @@ def _denial_text(read: Reading, name: str, row: Permission) -> str:
         text += f" in class {row.instrument_class}"
     if row.register:
         text += " in register " + row.register.rstrip(b"\0").decode()
-    if row.from_ms > read.place.time_ms:
+    if row.from_ms > read.block.time_ms:
         text += f", starting {time_text(row.from_ms)}"
     return escape_invisible(text)

@@ -64,9 +64,9 @@ class OpenSubAccountRule:
             raise Refused(Reason.BAD_CUSTODY, rule="no omnibus account")
         yield holder_of(books, operation.account)
 
-    def execute(self, books: Books, operation: OpenSubAccount, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: OpenSubAccount, block: BlockContext) -> None:
         omnibus, customer, broker = operation.account, operation.customer, holder_of(books, operation.account)
-        permissions.require(books, place, broker, operation.code)
+        permissions.require(books, block, broker, operation.code)
         if customer == NOBODY or books.row(Party, customer) is None:
             raise Refused(Reason.UNKNOWN_PARTY)
         if customer == broker:
@@ -77,11 +77,11 @@ class OpenSubAccountRule:
             raise Refused(Reason.BAD_CUSTODY, f"a customer has at most {MAX_PER_BROKER} sub-accounts at one broker")
         _open(books, operation.id, omnibus, customer)
         shares, steps = _shares_of(books, customer, omnibus)
-        place.effort.add(steps * SEARCH_STEP_WORK)
+        block.effort.add(steps * SEARCH_STEP_WORK)
         for _, asset in shares[:_PAGE]:
             if not asset_flags(books, asset) & AssetFlag.CLOSED:
-                segregate_if_free(books, place, omnibus, asset, customer)
-        schedule_segregation(books, place, omnibus, customer)
+                segregate_if_free(books, block, omnibus, asset, customer)
+        schedule_segregation(books, block, omnibus, customer)
 
 
 def _open(books: Books, account: bytes, omnibus: bytes, customer: bytes) -> None:
@@ -98,7 +98,7 @@ def _open(books: Books, account: bytes, omnibus: bytes, customer: bytes) -> None
     orders.refresh_account(books, account)
 
 
-def ensure_sub_account(books: Books, place: BlockContext, omnibus: bytes, customer: bytes) -> None:
+def ensure_sub_account(books: Books, block: BlockContext, omnibus: bytes, customer: bytes) -> None:
     """Open a sub-account for a regulatory order, unless there is one. Its identifier depends on no party's name."""
     if not sub_account_of(books, omnibus, customer):
         assert books.signed is not None, "only a transaction opens a sub-account"
@@ -106,7 +106,7 @@ def ensure_sub_account(books: Books, place: BlockContext, omnibus: bytes, custom
         while books.account(account := object_id(Allocate.code, omnibus, account)) is not None:
             pass
         _open(books, account, omnibus, customer)
-        schedule_segregation(books, place, omnibus, customer)
+        schedule_segregation(books, block, omnibus, customer)
 
 
 def _shares_of(
@@ -136,59 +136,59 @@ def _scan_pools(books: Books, omnibus: bytes) -> Iterator[bytes]:
         after = prefix + b"\xff" * 32
 
 
-def has_share(books: Books, place: BlockContext, customer: bytes, asset: bytes) -> bool:
+def has_share(books: Books, block: BlockContext, customer: bytes, asset: bytes) -> bool:
     """Return whether a customer has an indexed share of an asset in any omnibus account, and charge the search."""
     shares, steps = _shares_of(books, customer) if is_complete(books, SHARES.gate) else ([], 0)
-    place.effort.add(steps * SEARCH_STEP_WORK)
+    block.effort.add(steps * SEARCH_STEP_WORK)
     return any(held == asset for _, held in shares)
 
 
-def _segregate(books: Books, place: BlockContext, omnibus: bytes, asset: bytes, customer: bytes) -> None:
+def _segregate(books: Books, block: BlockContext, omnibus: bytes, asset: bytes, customer: bytes) -> None:
     """Move a customer's share into its sub-account. The owner stays the same, so no guard may refuse."""
     share = allocated(books, omnibus, asset, customer)
-    require_unordered(books, place, omnibus, asset, b"", share)
+    require_unordered(books, block, omnibus, asset, b"", share)
     reallocate(books, omnibus, asset, customer, b"", share)
     route = omnibus, FREE_SPOT, sub_account_of(books, omnibus, customer), FREE_SPOT
-    force(books, place, Movement(asset, *route, share, Cause.OWNER, Allocate.code))
+    force(books, block, Movement(asset, *route, share, Cause.OWNER, Allocate.code))
 
 
-def segregate_if_free(books: Books, place: BlockContext, omnibus: bytes, asset: bytes, customer: bytes) -> bool:
+def segregate_if_free(books: Books, block: BlockContext, omnibus: bytes, asset: bytes, customer: bytes) -> bool:
     """Move a share into its sub-account, unless it would escape a regulatory order. Return whether it moved."""
     is_held = any(row.holds for *_, row in orders.rows_over(books, asset, customer))
     if is_held or not allocated(books, omnibus, asset, customer):
         return False
     mark = books.savepoint()
     try:
-        _segregate(books, place, omnibus, asset, customer)
+        _segregate(books, block, omnibus, asset, customer)
     except Refused:
         books.roll_back_to(mark)
         return False
     return True
 
 
-def segregate_shares(books: Books, place: BlockContext, reference: bytes) -> int:
+def segregate_shares(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: moves a customer's next shares into its sub-account."""
     if (row := books.row(SubAccount, SubAccount.key(reference))) is None:
         return 1
     (shares, steps), moved = _shares_of(books, row.customer, row.omnibus), 0
     for omnibus, asset in shares:
-        moved += segregate_if_free(books, place, omnibus, asset, row.customer)
+        moved += segregate_if_free(books, block, omnibus, asset, row.customer)
         if moved == _PAGE:
-            schedule_segregation(books, place, omnibus, row.customer)
+            schedule_segregation(books, block, omnibus, row.customer)
             break
     return 1 + moved + steps // _PAGE
 
 
-def segregate_for_order(books: Books, place: BlockContext, customer: bytes, asset: bytes) -> None:
+def segregate_for_order(books: Books, block: BlockContext, customer: bytes, asset: bytes) -> None:
     """Move a customer's shares of an asset, or of all, into sub-accounts, or refuse the order that needs them there."""
-    changed = books.keys_changed(place.parent, Table.BENEFICIARIES) if place.parent else ()
+    changed = books.keys_changed(block.parent, Table.BENEFICIARIES) if block.parent else ()
     shares, steps = _shares_of(books, customer, changed=changed)
-    place.effort.add(len(changed) + steps * SEARCH_STEP_WORK)
+    block.effort.add(len(changed) + steps * SEARCH_STEP_WORK)
     shares = [each for each in shares if asset in (b"", each[1])]
     if len(shares) > MAX_ORDERED_SHARES:
         raise Refused(Reason.ORDER_TOO_WIDE, f"over {MAX_ORDERED_SHARES} shares: name an asset")
     for omnibus, held in shares:
         if asset_flags(books, held) & AssetFlag.CLOSED:
             raise Refused(Reason.OUT_OF_REACH, f"a share in a closed register: {_FREEZE_INSTEAD}")
-        ensure_sub_account(books, place, omnibus, customer)
-        _segregate(books, place, omnibus, held, customer)
+        ensure_sub_account(books, block, omnibus, customer)
+        _segregate(books, block, omnibus, held, customer)

@@ -52,9 +52,9 @@ class AuthoriseMoneyRule:
         if operation.reserve_account:
             yield operation.reserve_account
 
-    def execute(self, books: Books, operation: AuthoriseMoney, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: AuthoriseMoney, block: BlockContext) -> None:
         asset = operation.asset
-        permissions.require(books, place, operation.central_bank, operation.code, asset=asset)
+        permissions.require(books, block, operation.central_bank, operation.code, asset=asset)
         row, present = require_asset(books, asset), books.row(Money, asset)
         if row.kind is not AssetKind.MONEY:
             raise Refused(Reason.WRONG_MONEY, "a security is no money")
@@ -79,8 +79,8 @@ class AuthoriseMoneyRule:
             books.put(Attestation, asset, Attestation(0, 0, NOBODY, 0))
         elif present is not None and present.greatest_age_ms != operation.greatest_age_ms:
             # Payments were dropped under the old maximum age, so any attestation as of an earlier time is too old.
-            books.put(Attestation, asset, Attestation(0, place.time_ms, NOBODY, 0))
-        set_blocking_flag(books, place, asset, AssetFlag.UNAPPROVED, False)
+            books.put(Attestation, asset, Attestation(0, block.time_ms, NOBODY, 0))
+        set_blocking_flag(books, block, asset, AssetFlag.UNAPPROVED, False)
 
     def _judge_base(self, books: Books, operation: AuthoriseMoney, issuer: bytes) -> None:
         if operation.reserve_asset or operation.reserve_account or operation.attestor or operation.greatest_age_ms:
@@ -129,11 +129,11 @@ class AttestRule:
     def must_sign(self, books: Books, operation: Attest) -> Iterator[bytes]:
         yield require_money(books, operation.asset, MoneyKind.BANK).attestor
 
-    def execute(self, books: Books, operation: Attest, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Attest, block: BlockContext) -> None:
         asset = operation.asset
         money = require_money(books, asset, MoneyKind.BANK)
-        permissions.require(books, place, money.attestor, operation.code, asset=asset, amount=operation.value)
-        if operation.as_of_ms > place.time_ms:
+        permissions.require(books, block, money.attestor, operation.code, asset=asset, amount=operation.value)
+        if operation.as_of_ms > block.time_ms:
             raise Refused(Reason.WRONG_TIME, "an attestation speaks of what was")
         present = books.row(Attestation, asset)
         assert present is not None, "authorised bank money without a row of attestation"
@@ -141,7 +141,7 @@ class AttestRule:
             raise Refused(Reason.WRONG_TIME, "a later attestation is there, or later terms")
         first = slot_of(operation.as_of_ms, money.greatest_age_ms)
         paid_out = tuple(pair for pair in present.paid_out if pair[0] >= first)
-        row = Attestation(operation.value, operation.as_of_ms, operation.document, place.height, paid_out)
+        row = Attestation(operation.value, operation.as_of_ms, operation.document, block.height, paid_out)
         books.put(Attestation, asset, row)
 
 
@@ -158,18 +158,18 @@ class QuarantineRule:
     def must_sign(self, books: Books, operation: Quarantine) -> Iterator[bytes]:
         yield operation.authority
 
-    def execute(self, books: Books, operation: Quarantine, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: Quarantine, block: BlockContext) -> None:
         asset, authority = operation.asset, operation.authority
-        permissions.require(books, place, authority, operation.code, asset=asset)
+        permissions.require(books, block, authority, operation.code, asset=asset)
         money = require_money(books, asset, MoneyKind.BANK)
         is_own = central_bank_of(books, asset[:12]) == holder_of(books, authority)
         if not is_own and not has_role(books, authority, Role.REGULATOR):
             raise Refused(Reason.WRONG_MONEY, "a central bank quarantines money of its own currency")
-        since_ms = (money.quarantined_ms or place.time_ms) if operation.on else 0
+        since_ms = (money.quarantined_ms or block.time_ms) if operation.on else 0
         holds = operation.on and operation.locked_trades is LockedTrades.HOLD
         changed = replace(money, quarantined_ms=since_ms, document=operation.document, holds_locked=holds)
         books.put(Money, asset, changed)
-        set_blocking_flag(books, place, asset, AssetFlag.QUARANTINED, operation.on)
+        set_blocking_flag(books, block, asset, AssetFlag.QUARANTINED, operation.on)
 
 
 class SetPaymentPolicyRule:
@@ -186,8 +186,8 @@ class SetPaymentPolicyRule:
     def must_sign(self, books: Books, operation: SetPaymentPolicy) -> Iterator[bytes]:
         yield operation.central_bank
 
-    def execute(self, books: Books, operation: SetPaymentPolicy, place: BlockContext) -> None:
-        permissions.require(books, place, operation.central_bank, operation.code)
+    def execute(self, books: Books, operation: SetPaymentPolicy, block: BlockContext) -> None:
+        permissions.require(books, block, operation.central_bank, operation.code)
         instrument = operation.currency.encode().ljust(12, b"\0")
         if central_bank_of(books, instrument) != holder_of(books, operation.central_bank):
             raise Refused(Reason.WRONG_MONEY, "a central bank sets the policy of its own currency")
@@ -196,7 +196,7 @@ class SetPaymentPolicyRule:
         for asset, defined in list(books.rows(Asset, instrument)):
             if defined.kind is AssetKind.MONEY:
                 unapproved = operation.on and books.row(Money, asset) is None
-                set_blocking_flag(books, place, asset, AssetFlag.UNAPPROVED, unapproved)
+                set_blocking_flag(books, block, asset, AssetFlag.UNAPPROVED, unapproved)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

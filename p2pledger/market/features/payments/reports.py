@@ -36,10 +36,10 @@ def _attestation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine
             continue
         bank = require_asset(read.books, asset).issuer
         stale_ms = min(attested.as_of_ms + money.greatest_age_ms, U64_MAX) if attested.is_attested else 0
-        if money.attestor in accounts and read.place.time_ms > stale_ms - money.greatest_age_ms // 4:
+        if money.attestor in accounts and read.block.time_ms > stale_ms - money.greatest_age_ms // 4:
             sentence = f"attest the deposits that back {asset_text(asset)}, or {read.called(bank)} cannot issue it"
             yield TaskLine("attest", asset, money.attestor, stale_ms, sentence)
-        if bank in accounts and read.place.time_ms > stale_ms:
+        if bank in accounts and read.block.time_ms > stale_ms:
             sentence = f"{asset_text(asset)} cannot be issued until {read.called(money.attestor)} attests its deposits"
             yield TaskLine("restricted", asset, bank, 0, sentence)
 

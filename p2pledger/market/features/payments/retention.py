@@ -16,9 +16,9 @@ def _finished_ms(books: Books, key: bytes, row: Payment) -> int | None:
     return None if row.status is PaymentStatus.WAITING else row.end_ms
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: Payment) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: Payment) -> int:
     books.put(Payment, key, None)
-    remember(books, place, key, row.expires_ms // DAY_MS)  # If it names that expiry, it is refused afterwards too.
+    remember(books, block, key, row.expires_ms // DAY_MS)  # If it names that expiry, it is refused afterwards too.
     return 1
 
 

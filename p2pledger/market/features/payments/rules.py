@@ -154,7 +154,7 @@ def _is_covered(books: Books, source: Money, target: Money, amount: int) -> bool
     return books.holding(source.reserve_asset, source.reserve_account).free >= amount
 
 
-def _make(books: Books, place: BlockContext, payment: Payment, spot: Spot) -> None:
+def _make(books: Books, block: BlockContext, payment: Payment, spot: Spot) -> None:
     """Settle a payment: burn the payer's money, move the reserves, and mint the payee's money.
 
     A refusal, for any cause but the reserves, may leave it half done, so the caller rolls back.
@@ -169,22 +169,22 @@ def _make(books: Books, place: BlockContext, payment: Payment, spot: Spot) -> No
     minted = Movement(
         payment.target_asset, None, FREE_SPOT, payment.payee, FREE_SPOT, amount, Cause.CREATION, code, purpose
     )
-    move(books, place, burnt)
+    move(books, block, burnt)
     one, other = source.reserve_account, target.reserve_account
     if one != other:
         reserves = Movement(source.reserve_asset, one, FREE_SPOT, other, FREE_SPOT, amount, Cause.OWNER, code, purpose)
-        move(books, place, reserves)
-    move(books, place, minted)
-    note_paid_out(books, place, payment.source_asset, amount)
-    _wake(books, place, payment.target_asset)
+        move(books, block, reserves)
+    move(books, block, minted)
+    note_paid_out(books, block, payment.source_asset, amount)
+    _wake(books, block, payment.target_asset)
 
 
-def _wake(books: Books, place: BlockContext, asset: bytes) -> None:
+def _wake(books: Books, block: BlockContext, asset: bytes) -> None:
     """Retry the first queued payment of this money at once, because reserves have arrived or the queue has moved up."""
     for identifier, _ in queue_of(books, asset):
         payment = _require_payment(books, identifier)
-        if payment.next_ms > place.time_ms:
-            _plan(books, identifier, payment, place.time_ms)
+        if payment.next_ms > block.time_ms:
+            _plan(books, identifier, payment, block.time_ms)
         return
 
 
@@ -197,7 +197,7 @@ def _plan(books: Books, identifier: bytes, payment: Payment, next_ms: int) -> No
 
 def _end(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     payment: Payment,
     status: PaymentStatus,
@@ -207,15 +207,15 @@ def _end(
     unschedule(books, payment.next_ms, DueKind.PAYMENT_RETRY, identifier)
     books.put(Waiting, waiting_key(payment.source_asset, payment.position, identifier), None)
     ended = replace(
-        payment, status=status, reason=int(reason), end_ms=place.time_ms, end_height=place.height, next_ms=0
+        payment, status=status, reason=int(reason), end_ms=block.time_ms, end_height=block.height, next_ms=0
     )
     books.put(Payment, identifier, ended)
-    _wake(books, place, payment.source_asset)
+    _wake(books, block, payment.source_asset)
 
 
 def _give_back(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     payment: Payment,
     status: PaymentStatus,
@@ -225,17 +225,17 @@ def _give_back(
     """Return pending units to the payer's free units. Refused if a regulatory order holds them."""
     spot = Spot(Bucket.PENDING, identifier)
     asset, payer, amount = payment.source_asset, payment.payer, payment.amount
-    move(books, place, Movement(asset, payer, spot, payer, FREE_SPOT, amount, Cause.RETURN, operation))
-    _end(books, place, identifier, payment, status, reason)
+    move(books, block, Movement(asset, payer, spot, payer, FREE_SPOT, amount, Cause.RETURN, operation))
+    _end(books, block, identifier, payment, status, reason)
 
 
-def cancel_for_order(books: Books, place: BlockContext, identifier: bytes) -> None:
+def cancel_for_order(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Cancel a queued payment from which a regulatory order takes units. All become the payer's free units."""
     payment = _require_payment(books, identifier)
-    _give_back(books, place, identifier, payment, PaymentStatus.CANCELLED, Reason.ORDER_STOPS, Order.code)
+    _give_back(books, block, identifier, payment, PaymentStatus.CANCELLED, Reason.ORDER_STOPS, Order.code)
 
 
-def _work(books: Books, place: BlockContext, asset: bytes, wanted: bytes = b"") -> int:
+def _work(books: Books, block: BlockContext, asset: bytes, wanted: bytes = b"") -> int:
     """Settle a queue's payments in order while reserves suffice, and return how many were examined.
 
     A payment with another obstacle is returned to its payer, or skipped if that is refused too. For the payment
@@ -245,53 +245,53 @@ def _work(books: Books, place: BlockContext, asset: bytes, wanted: bytes = b"") 
     for identifier, amount in islice(queue_of(books, asset), MOST_AT_ONCE):
         payment = _require_payment(books, identifier)
         looked_at += 1
-        if place.time_ms >= payment.expires_ms:
-            _try_to_give_back(books, place, identifier, payment, Reason.WRONG_TIME)
+        if block.time_ms >= payment.expires_ms:
+            _try_to_give_back(books, block, identifier, payment, Reason.WRONG_TIME)
             continue
         source, target = require_money(books, asset), require_money(books, payment.target_asset)
         if identifier != wanted and any(_is_quarantined(books, money) for money in (asset, payment.target_asset)):
-            _try_to_give_back(books, place, identifier, payment, Reason.QUARANTINED)
+            _try_to_give_back(books, block, identifier, payment, Reason.QUARANTINED)
             continue
         if not _is_covered(books, source, target, amount):
             break
         mark = books.savepoint()
         try:
-            _make(books, place, payment, Spot(Bucket.PENDING, identifier))
+            _make(books, block, payment, Spot(Bucket.PENDING, identifier))
         except Refused as refusal:
             if identifier == wanted:
                 raise
             books.roll_back_to(mark)
-            _try_to_give_back(books, place, identifier, payment, refusal.reason)
+            _try_to_give_back(books, block, identifier, payment, refusal.reason)
         else:
-            _end(books, place, identifier, _require_payment(books, identifier), PaymentStatus.SETTLED)
+            _end(books, block, identifier, _require_payment(books, identifier), PaymentStatus.SETTLED)
         if identifier == wanted:
             break
     return looked_at
 
 
-def _try_to_give_back(books: Books, place: BlockContext, identifier: bytes, payment: Payment, reason: Reason) -> None:
+def _try_to_give_back(books: Books, block: BlockContext, identifier: bytes, payment: Payment, reason: Reason) -> None:
     mark = books.savepoint()
     try:
-        _give_back(books, place, identifier, payment, PaymentStatus.RETURNED, reason)
+        _give_back(books, block, identifier, payment, PaymentStatus.RETURNED, reason)
     except Refused:
         books.roll_back_to(mark)
 
 
-def retry_payment(books: Books, place: BlockContext, reference: bytes) -> int:
+def retry_payment(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: retries or expires a queued payment. The cost is the number of payments examined."""
     payment = books.row(Payment, reference)
     if payment is None or payment.status is not PaymentStatus.WAITING:
         return 1
-    if place.time_ms >= payment.expires_ms:
-        _try_to_give_back(books, place, reference, payment, Reason.WRONG_TIME)
+    if block.time_ms >= payment.expires_ms:
+        _try_to_give_back(books, block, reference, payment, Reason.WRONG_TIME)
         cost = 1
     else:
-        cost = _work(books, place, payment.source_asset)
+        cost = _work(books, block, payment.source_asset)
     payment = _require_payment(books, reference)
     if payment.status is PaymentStatus.WAITING:
         delay_ms = min(MOST_RETRY_MS, FIRST_RETRY_MS << min(payment.tries + 1, 16))
-        next_ms = place.time_ms + delay_ms
-        if payment.expires_ms > place.time_ms:
+        next_ms = block.time_ms + delay_ms
+        if payment.expires_ms > block.time_ms:
             next_ms = min(next_ms, payment.expires_ms)
         _plan(books, reference, replace(payment, tries=payment.tries + 1), next_ms)
     return max(1, cost)
@@ -313,7 +313,7 @@ class PayAcrossRule:
     def must_sign(self, books: Books, operation: PayAcross) -> Iterator[bytes]:
         yield operation.payer
 
-    def execute(self, books: Books, operation: PayAcross, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PayAcross, block: BlockContext) -> None:
         payer, amount, identifier = operation.payer, operation.amount, operation.id
         source_asset, target_asset = operation.source_asset, operation.target_asset
         require_amount(amount)
@@ -327,14 +327,14 @@ class PayAcrossRule:
         for asset in (source_asset, target_asset):
             if _is_quarantined(books, asset):
                 raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(asset)}")
-        expires_ms = operation.expires_ms or place.time_ms + DAY_MS
-        if expires_ms <= place.time_ms:
+        expires_ms = operation.expires_ms or block.time_ms + DAY_MS
+        if expires_ms <= block.time_ms:
             raise Refused(Reason.WRONG_TIME, "a payment waits until a moment to come")
         if books.row(Payment, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
         for asset in (source_asset, target_asset):
-            permissions.require(books, place, payer, operation.code, asset=asset, amount=amount)
+            permissions.require(books, block, payer, operation.code, asset=asset, amount=amount)
         payment = Payment(
             payer,
             operation.payee,
@@ -343,24 +343,24 @@ class PayAcrossRule:
             amount,
             PaymentStatus.SETTLED,
             int(Reason.OK),
-            place.time_ms,
-            place.height,
+            block.time_ms,
+            block.height,
             expires_ms,
-            place.time_ms,
-            place.height,
+            block.time_ms,
+            block.height,
         )
         is_first = next(queue_of(books, source_asset), None) is None
         if is_first and _is_covered(books, source, target, amount):
-            _make(books, place, payment, FREE_SPOT)
+            _make(books, block, payment, FREE_SPOT)
             books.put(Payment, identifier, payment)
             return
         if not operation.may_wait:
             raise Refused(Reason.SHORT_RESERVES, f"reserves of {asset_text(source_asset)}")
         spot = Spot(Bucket.PENDING, identifier)
         code = operation.code
-        move(books, place, Movement(source_asset, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, code))
+        move(books, block, Movement(source_asset, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, code))
         position = source.waited
-        next_ms = min(expires_ms, place.time_ms + FIRST_RETRY_MS) if is_first else expires_ms
+        next_ms = min(expires_ms, block.time_ms + FIRST_RETRY_MS) if is_first else expires_ms
         books.put(Money, source_asset, replace(source, waited=position + 1))
         books.put(Waiting, waiting_key(source_asset, position, identifier), Waiting(amount))
         waiting = replace(payment, status=PaymentStatus.WAITING, end_ms=0, end_height=0, position=position)
@@ -390,12 +390,12 @@ class ReleasePaymentRule:
     def must_sign(self, books: Books, operation: ReleasePayment) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: ReleasePayment, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ReleasePayment, block: BlockContext) -> None:
         payment = _require_waiting(books, operation.account, operation.payment)
         permissions.require(
-            books, place, operation.account, operation.code, asset=payment.source_asset, amount=payment.amount
+            books, block, operation.account, operation.code, asset=payment.source_asset, amount=payment.amount
         )
-        _work(books, place, payment.source_asset, wanted=operation.payment)
+        _work(books, block, payment.source_asset, wanted=operation.payment)
         if _require_payment(books, operation.payment).status is PaymentStatus.WAITING:
             raise Refused(Reason.SHORT_RESERVES, f"reserves of {asset_text(payment.source_asset)}")
 
@@ -413,13 +413,13 @@ class CancelPaymentRule:
     def must_sign(self, books: Books, operation: CancelPayment) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: CancelPayment, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CancelPayment, block: BlockContext) -> None:
         identifier = operation.payment
         payment = _require_waiting(books, operation.account, identifier)
         permissions.require(
-            books, place, operation.account, operation.code, asset=payment.source_asset, amount=payment.amount
+            books, block, operation.account, operation.code, asset=payment.source_asset, amount=payment.amount
         )
-        _give_back(books, place, identifier, payment, PaymentStatus.CANCELLED, operation=operation.code)
+        _give_back(books, block, identifier, payment, PaymentStatus.CANCELLED, operation=operation.code)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

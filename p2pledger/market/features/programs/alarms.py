@@ -18,13 +18,13 @@ def waiting_key(books: Books, program: bytes, row: WakeUp) -> bytes:
     return Waiting.key(require_program(books, program).party, row.due_ms.to_bytes(8, "big"), program)
 
 
-def outage_of(books: Books, place: BlockContext, row: WakeUp) -> int:
+def outage_of(books: Books, block: BlockContext, row: WakeUp) -> int:
     """Return the milliseconds of outage or market-wide stop that have delayed a wake-up while it was scheduled."""
     if row.outage_ms or row.is_admitted:  # The backlog does not record a wait for gas.
         return row.outage_ms
-    if row.set_ms < resumed_ms(books) and (lost_ms := stopped_ms(books, place, row.due_ms)):
+    if row.set_ms < resumed_ms(books) and (lost_ms := stopped_ms(books, block, row.due_ms)):
         return lost_ms
-    return sum([each.end_ms - each.start_ms for each in pauses_since(books, place, row.due_ms, MIN_PAUSE_MS)])
+    return sum([each.end_ms - each.start_ms for each in pauses_since(books, block, row.due_ms, MIN_PAUSE_MS)])
 
 
 def set_wake_up(books: Books, program: bytes, row: WakeUp | None) -> None:

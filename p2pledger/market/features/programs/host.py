@@ -128,20 +128,33 @@ class Host:
     """
 
     __slots__ = (
-        "_allowances", "_gas", "_operation", "_origin", "_permissions", "_place", "_program", "_savepoints", "_used",
-        "answers", "books", "loads", "outage_ms", "programs", "with_code",
+        "_allowances",
+        "_block",
+        "_gas",
+        "_operation",
+        "_origin",
+        "_permissions",
+        "_program",
+        "_savepoints",
+        "_used",
+        "answers",
+        "books",
+        "loads",
+        "outage_ms",
+        "programs",
+        "with_code",
     )  # fmt: skip
 
     def __init__(
         self,
         books: Books,
-        place: BlockContext,
+        block: BlockContext,
         program: bytes,
         origin: bytes,
         operation: int,
         allowances: Mapping[bytes, int],
     ) -> None:
-        self.books, self._place, self._program, self._origin, self._operation = books, place, program, origin, operation
+        self.books, self._block, self._program, self._origin, self._operation = books, block, program, origin, operation
         self._allowances = allowances
         self.programs = {program[:ADDRESS_BYTES]: program}
         """The programs that the run has reached, by address."""
@@ -192,7 +205,7 @@ class Host:
     def _answer(self, call: _Call) -> tuple[bool, int, bytes]:
         self._gas, self._used, savepoint = call.gas, 0, None
         function = _FUNCTIONS.get(call.data[:4])
-        if function is not None and function.gate is not None and not self._place.has(function.gate):
+        if function is not None and function.gate is not None and not self._block.has(function.gate):
             function = None
         try:
             self._charge(READ_GAS if function is None else function.gas)
@@ -259,9 +272,9 @@ class Host:
             self._charge(GUARD_GAS)
         if gas := self.permission_gas():  # A program must not be a way around a permission on transfers.
             self._charge(gas)
-            permissions.require(books, self._place, source, Transfer.code, asset=asset, amount=amount)
+            permissions.require(books, self._block, source, Transfer.code, asset=asset, amount=amount)
         route, purpose = (source, FREE_SPOT, target, FREE_SPOT), Purpose(ProgramPayment(program), program)
-        move(books, self._place, Movement(asset, *route, amount, Cause.OWNER, self._operation, purpose))
+        move(books, self._block, Movement(asset, *route, amount, Cause.OWNER, self._operation, purpose))
 
     def holding(self, call: _Call) -> bytes:
         return _word(self._disposable(_asset(call, 0), self.programs[call.sender]))
@@ -276,7 +289,7 @@ class Host:
         is_ordered = require_asset(books, asset).flags & AssetFlag.ORDERED
         if is_ordered or require_account(books, program).flags & AccountFlag.ORDERED:
             self._charge(GUARD_GAS)
-        return disposable(books, self._place, asset, program)
+        return disposable(books, self._block, asset, program)
 
     def allowance(self, call: _Call) -> bytes:
         return _word(0 if call.depth else self._allowances.get(_asset(call, 0), 0))
@@ -300,7 +313,7 @@ class Host:
         return self._price(publisher, name, min(day, record_day), record_ms) + _word(record_day * DAY_MS // 1_000)
 
     def _day(self, call: _Call, index: int) -> int:
-        return min(_number(call, index, MAX_TIME) * 1_000, self._place.time_ms) // DAY_MS
+        return min(_number(call, index, MAX_TIME) * 1_000, self._block.time_ms) // DAY_MS
 
     def _price(self, publisher: bytes, name: str, day: int, until_ms: int = U64_MAX) -> bytes:
         prices = _Uncorrected(books=self.books, publishers=(publisher,), greatest_age=day, until_ms=until_ms)
@@ -365,8 +378,8 @@ class Host:
     def wake_at(self, call: _Call) -> bytes:
         program, at_ms = self.programs[call.sender], _number(call, 0, MAX_TIME) * 1_000
         require_active(self.books, program)
-        due_ms = max(at_ms, (self._place.time_ms // 1_000 + 1) * 1_000)
-        row = WakeUp(at_ms, self._origin, due_ms, set_ms=self._place.time_ms)
+        due_ms = max(at_ms, (self._block.time_ms // 1_000 + 1) * 1_000)
+        row = WakeUp(at_ms, self._origin, due_ms, set_ms=self._block.time_ms)
         set_wake_up(self.books, program, row if at_ms else None)
         return b""
 
@@ -380,7 +393,7 @@ class Host:
         outage_ms = self.outage_ms if program == self._program else 0
         if (row := wake_up_of(books, program)) is not None:
             is_in_backlog = backlog_of(books) and books.row(Waiting, waiting_key(books, program, row)) is None
-            outage_ms = max(outage_ms, outage_of(books, self._place, row) if is_in_backlog else row.outage_ms)
+            outage_ms = max(outage_ms, outage_of(books, self._block, row) if is_in_backlog else row.outage_ms)
         return _word(outage_ms // 1_000)
 
     def finish(self, call: _Call) -> bytes:
@@ -388,7 +401,7 @@ class Host:
         require_no_program(self.books, heir)
         self.books.put(ProgramRow, ProgramRow.key(program), replace(require_active(self.books, program), heir=heir))
         set_wake_up(self.books, program, None)
-        schedule(self.books, self._place.time_ms, DueKind.CLEAR_PROGRAM, program)
+        schedule(self.books, self._block.time_ms, DueKind.CLEAR_PROGRAM, program)
         return b""
 
     def _account(self, call: _Call, index: int) -> bytes:

@@ -44,50 +44,50 @@ _SLOTS_PER_UNIT: Final = 32
 _RESUME_PAGE: Final = 64
 
 
-def run_wake_up(books: Books, place: BlockContext, program: bytes, row: WakeUp, caller: bytes, gas: int) -> ProgramRun:
+def run_wake_up(books: Books, block: BlockContext, program: bytes, row: WakeUp, caller: bytes, gas: int) -> ProgramRun:
     """Consume a wake-up, and call the program's ``wake()`` from the system address."""
     set_wake_up(books, program, None)
-    host = Host(books, place, program, row.asked_by, WakeProgram.code, {})
+    host = Host(books, block, program, row.asked_by, WakeProgram.code, {})
     host.outage_ms = row.outage_ms
     message = core.evm.Message(core.evm.SYSTEM_ADDRESS, address_of(program), WAKE_SELECTOR, gas)
-    return run(host, place, "wake_up", caller, message, CALL_GAS + (host.permission_gas() if caller else 0))
+    return run(host, block, "wake_up", caller, message, CALL_GAS + (host.permission_gas() if caller else 0))
 
 
-def wake(books: Books, place: BlockContext, program: bytes) -> int:
+def wake(books: Books, block: BlockContext, program: bytes) -> int:
     """Scheduled task: runs a wake-up. One that fails stays, and is tried again after twice the last delay."""
     row = wake_up_of(books, program)
     if row is None:
         return 1
-    has_gas, has_turn = place.gas.wake_ups_left() > 0, row.is_admitted or _next_waiting(books, NOBODY) is None
-    row = replace(row, outage_ms=outage_of(books, place, row), is_admitted=False)
+    has_gas, has_turn = block.gas.wake_ups_left() > 0, row.is_admitted or _next_waiting(books, NOBODY) is None
+    row = replace(row, outage_ms=outage_of(books, block, row), is_admitted=False)
     if not (has_gas and has_turn):
         books.put(WakeUp, WakeUp.key(program), row)
         books.put(Waiting, waiting_key(books, program, row), Waiting())
-        schedule(books, place.time_ms + (not has_gas), DueKind.RESUME_WAKE_UPS, NOBODY)
+        schedule(books, block.time_ms + (not has_gas), DueKind.RESUME_WAKE_UPS, NOBODY)
         return 1
     mark = books.savepoint()
     try:
-        report = run_wake_up(books, place, program, row, b"", WAKE_UP_GAS)
+        report = run_wake_up(books, block, program, row, b"", WAKE_UP_GAS)
         # Other tasks run on the old units after a record date, but a program could not tell that they are old.
-        require_none_closed(books, place)
+        require_none_closed(books, block)
     except Refused:  # Only the moment is wrong (``host.py``), so it is no failure.
         books.roll_back_to(mark)
-        set_wake_up(books, program, replace(row, due_ms=place.time_ms + _PAUSE_MS))
+        set_wake_up(books, program, replace(row, due_ms=block.time_ms + _PAUSE_MS))
         return 1
     if report.status != RETURNED:
         delay_ms = min(FIRST_RETRY_MS << min(row.failures, 16), DAY_MS)
-        failed = replace(row, due_ms=place.time_ms + delay_ms, failures=row.failures + 1, failure=report.failure)
+        failed = replace(row, due_ms=block.time_ms + delay_ms, failures=row.failures + 1, failure=report.failure)
         set_wake_up(books, program, failed)
     return 1
 
 
-def resume_wake_ups(books: Books, place: BlockContext, reference: bytes) -> int:
+def resume_wake_ups(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: admits as many waiting wake-ups as are sure to get gas.
 
     They keep their original times, so they run before newer tasks.
     """
     party, again_ms = (books.row(LastAdmitted, LastAdmitted.key()) or LastAdmitted(NOBODY)).party, []
-    for _ in range(min(place.gas.wake_ups_left(), _RESUME_PAGE)):
+    for _ in range(min(block.gas.wake_ups_left(), _RESUME_PAGE)):
         if (key := _next_waiting(books, party)) is None:
             break
         party, program = key[1:33], key[41:73]
@@ -98,7 +98,7 @@ def resume_wake_ups(books: Books, place: BlockContext, reference: bytes) -> int:
     has_more = _next_waiting(books, party) is not None
     books.put(LastAdmitted, LastAdmitted.key(), LastAdmitted(party) if has_more else None)
     if has_more:  # Right after the admitted ones, which may leave gas, or else in the next block.
-        schedule(books, max(again_ms, default=place.time_ms) + 1, DueKind.RESUME_WAKE_UPS, NOBODY)
+        schedule(books, max(again_ms, default=block.time_ms) + 1, DueKind.RESUME_WAKE_UPS, NOBODY)
     return 1 + len(again_ms)
 
 
@@ -109,7 +109,7 @@ def _next_waiting(books: Books, party: bytes) -> bytes | None:
     return None if found is None else found[0]
 
 
-def clear(books: Books, place: BlockContext, program: bytes) -> int:
+def clear(books: Books, block: BlockContext, program: bytes) -> int:
     """Scheduled task: deletes a page of a finished program's storage. After the last page it frees the files and the
     quota.
     """
@@ -119,7 +119,7 @@ def clear(books: Books, place: BlockContext, program: bytes) -> int:
         books.put(Slot, key, None)
     row = replace(row, used_slots=row.used_slots - len(keys))
     if row.used_slots and keys:
-        schedule(books, place.time_ms, DueKind.CLEAR_PROGRAM, program)
+        schedule(books, block.time_ms, DueKind.CLEAR_PROGRAM, program)
     else:
         for file in File:
             books.put(FileRow, file_key(program, file), None)

@@ -23,9 +23,9 @@ def runs_in(told: Iterable[object], *, has_failed: bool) -> list[Run]:
     return runs
 
 
-def stored(told: Run, place: BlockContext) -> StoredRun:
+def stored(told: Run, block: BlockContext) -> StoredRun:
     """Return the fields of a run that its transaction's receipt stores (``RunReceipt``)."""
     run, output = told.report, told.report.output
-    is_hashed = len(output) > MAX_STORED_OUTPUT and place.has(Gate.RECEIPTS_PROVE_RESULTS)
+    is_hashed = len(output) > MAX_STORED_OUTPUT and block.has(Gate.RECEIPTS_PROVE_RESULTS)
     digest = events_hash(run.events, output if is_hashed else b"")
     return run.status, run.gas_used, run.pc, output[:MAX_STORED_OUTPUT], len(output), digest

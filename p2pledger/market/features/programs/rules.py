@@ -82,35 +82,35 @@ class DeployProgramRule:
     def must_sign(self, books: Books, operation: DeployProgram) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: DeployProgram, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: DeployProgram, block: BlockContext) -> None:
         by, program, party = operation.by, operation.id, holder_of(books, operation.by)
-        permissions.require(books, place, by, operation.code)
+        permissions.require(books, block, by, operation.code)
         require_party(books, by)
         if not all(is_valid_name(text) for text in (operation.name, operation.compiler) if text):
             raise Refused(Reason.BAD_PROGRAM, "name and compiler (printable characters)")
         if accounts_at(books, address_of(program)):
             raise Refused(Reason.IDENTIFIER_USED)
         _reserve(books, party, 1, operation.slots)
-        if (count := count_accounts(books, place, party)) >= MOST_ACCOUNTS:
+        if (count := count_accounts(books, block, party)) >= MOST_ACCOUNTS:
             raise Refused(Reason.PROGRAM_LIMIT, f"a party has at most {MOST_ACCOUNTS} accounts")
-        orders.require_room_for_account(books, place, party, count)
-        if place.has(Gate.SEGREGATED_ASSETS):  # The seizure would skip the new account.
-            orders.require_no_party_seizure(books, place, party)
+        orders.require_room_for_account(books, block, party, count)
+        if block.has(Gate.SEGREGATED_ASSETS):  # The seizure would skip the new account.
+            orders.require_no_party_seizure(books, block, party)
 
         books.put_account(program, Account(SUSPENDED_POLICY, int(AccountFlag.PROGRAM)))
         books.put(Owner, program, Owner(party, party, Tier.INVESTOR, AccountKind.OWN))
         books.put(PartyAccount, party + program, PartyAccount())
         orders.refresh_account(books, program)
-        books.put(ProgramRow, ProgramRow.key(program), ProgramRow(party, place.rules_version, operation.slots))
+        books.put(ProgramRow, ProgramRow.key(program), ProgramRow(party, block.rules_version, operation.slots))
         stated = operation.name, operation.compiler, operation.source, operation.abi
-        books.put(Deployment, Deployment.key(program), Deployment(by, *stated, place.height, place.time_ms))
+        books.put(Deployment, Deployment.key(program), Deployment(by, *stated, block.height, block.time_ms))
         books.put(FileRow, file_key(program, File.BYTECODE), FileRow(operation.bytecode))
 
-        host = Host(books, place, program, by, operation.code, _allowances(books, place, operation))
+        host = Host(books, block, program, by, operation.code, _allowances(books, block, operation))
         message = core.evm.Message(_sender(books, by), address_of(program), b"", operation.gas, code=operation.bytecode)
         base_gas = DEPLOY_GAS + ACCOUNT_GAS * count + BYTE_GAS * len(operation.bytecode)
         base_gas += (1 + len(operation.allowances)) * host.permission_gas()
-        require_returned(run(host, place, "deploy", by, message, base_gas))
+        require_returned(run(host, block, "deploy", by, message, base_gas))
 
 
 class CallProgramRule:
@@ -127,14 +127,14 @@ class CallProgramRule:
     def must_sign(self, books: Books, operation: CallProgram) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CallProgram, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CallProgram, block: BlockContext) -> None:
         by, program = operation.by, operation.program
-        permissions.require(books, place, by, operation.code)
-        _require_runnable(books, place, program)
-        host = Host(books, place, program, by, operation.code, _allowances(books, place, operation))
+        permissions.require(books, block, by, operation.code)
+        _require_runnable(books, block, program)
+        host = Host(books, block, program, by, operation.code, _allowances(books, block, operation))
         message = core.evm.Message(_sender(books, by), address_of(program), operation.data, operation.gas)
         base_gas = CALL_GAS + (1 + len(operation.allowances)) * host.permission_gas()
-        require_returned(run(host, place, "call", by, message, base_gas))
+        require_returned(run(host, block, "call", by, message, base_gas))
 
 
 class PublishProgramFileRule:
@@ -150,9 +150,9 @@ class PublishProgramFileRule:
     def must_sign(self, books: Books, operation: PublishProgramFile) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: PublishProgramFile, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PublishProgramFile, block: BlockContext) -> None:
         program, digest = operation.program, sha256(operation.content).digest()
-        permissions.require(books, place, operation.by, operation.code)
+        permissions.require(books, block, operation.by, operation.code)
         require_active(books, program)
         stated = deployment_of(books, program)
         files = [file for file, wanted in ((File.SOURCE, stated.source), (File.ABI, stated.abi)) if wanted == digest]
@@ -178,13 +178,13 @@ class WakeProgramRule:
     def must_sign(self, books: Books, operation: WakeProgram) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: WakeProgram, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
-        _require_runnable(books, place, operation.program)
+    def execute(self, books: Books, operation: WakeProgram, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
+        _require_runnable(books, block, operation.program)
         row = wake_up_of(books, operation.program)
         if row is None or not row.failures:
             raise Refused(Reason.BAD_PROGRAM, "no wake-up of this program has failed")
-        require_returned(run_wake_up(books, place, operation.program, row, operation.by, operation.gas))
+        require_returned(run_wake_up(books, block, operation.program, row, operation.by, operation.gas))
 
 
 class GrowProgramRule:
@@ -200,8 +200,8 @@ class GrowProgramRule:
     def must_sign(self, books: Books, operation: GrowProgram) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: GrowProgram, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: GrowProgram, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         row = require_active(books, operation.program)
         if holder_of(books, operation.by) != row.party:
             raise Refused(Reason.NOT_PERMITTED, "only the deployer reserves storage")
@@ -224,18 +224,18 @@ class SweepProgramRule:
     def must_sign(self, books: Books, operation: SweepProgram) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SweepProgram, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SweepProgram, block: BlockContext) -> None:
         program, asset = operation.program, operation.asset
-        permissions.require(books, place, operation.by, operation.code)
+        permissions.require(books, block, operation.by, operation.code)
         if require_program(books, program).heir != operation.by:
             raise Refused(Reason.NOT_PERMITTED, "only the heir of a finished program sweeps it")
-        if place.has(Gate.ONLY_LIVE_PROGRAMS_COUNT):
+        if block.has(Gate.ONLY_LIVE_PROGRAMS_COUNT):
             orders.refresh_account(books, program)  # An order over its party flags only those that ``accounts_of`` has.
-        amount = operation.amount or disposable(books, place, asset, program)
+        amount = operation.amount or disposable(books, block, asset, program)
         route = program, FREE_SPOT, operation.by, FREE_SPOT
-        permissions.require(books, place, program, Transfer.code, asset=asset, amount=amount)
+        permissions.require(books, block, program, Transfer.code, asset=asset, amount=amount)
         purpose = Purpose(ProgramPayment(program), program)
-        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code, purpose))
+        move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation.code, purpose))
 
 
 def _reserve(books: Books, party: bytes, programs: int, slots: int) -> None:
@@ -247,9 +247,9 @@ def _reserve(books: Books, party: bytes, programs: int, slots: int) -> None:
     books.put(Quota, Quota.key(party), Quota(quota.programs + programs, quota.slots + slots))
 
 
-def _require_runnable(books: Books, place: BlockContext, program: bytes) -> None:
+def _require_runnable(books: Books, block: BlockContext, program: bytes) -> None:
     party = require_active(books, program).party
-    if place.gas.event_bytes[party] >= MAX_EVENT_BYTES_PER_PARTY:
+    if block.gas.event_bytes[party] >= MAX_EVENT_BYTES_PER_PARTY:
         # A transaction that had to wait for its own events would never fit, and never pay for its attempts.
         earlier = (each.report.program for each in runs_in(books.report_entries, has_failed=False))
         if not any(require_program(books, each).party == party for each in earlier):
@@ -264,12 +264,12 @@ def _sender(books: Books, account: bytes) -> bytes:
     return address
 
 
-def _allowances(books: Books, place: BlockContext, operation: DeployProgram | CallProgram) -> dict[bytes, int]:
+def _allowances(books: Books, block: BlockContext, operation: DeployProgram | CallProgram) -> dict[bytes, int]:
     allowances: dict[bytes, int] = {}
     for each in operation.allowances:
         if each.asset in allowances:
             raise Refused(Reason.BAD_PROGRAM, "two allowances name one asset")
-        permissions.require(books, place, operation.by, CallProgram.code, asset=each.asset, amount=each.amount)
+        permissions.require(books, block, operation.by, CallProgram.code, asset=each.asset, amount=each.amount)
         allowances[each.asset] = each.amount
     return allowances
 

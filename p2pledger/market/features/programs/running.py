@@ -57,33 +57,33 @@ class Run(NamedTuple):
     inputs: Inputs
 
 
-def environment_of(place: BlockContext) -> core.evm.Environment:
-    return core.evm.Environment(place.time_ms // 1_000, place.height, int.from_bytes(place.spec.network_id, "big"))
+def environment_of(block: BlockContext) -> core.evm.Environment:
+    return core.evm.Environment(block.time_ms // 1_000, block.height, int.from_bytes(block.spec.network_id, "big"))
 
 
 def run(
-    host: Host, place: BlockContext, kind: str, caller: bytes, message: core.evm.Message, base_gas: int = CALL_GAS
+    host: Host, block: BlockContext, kind: str, caller: bytes, message: core.evm.Message, base_gas: int = CALL_GAS
 ) -> ProgramRun:
     """Run a message, whose gas includes ``base_gas``, and report it in ``Books.report_entries``.
 
     A failed run writes nothing.
     """
-    books, budget, limit, program = host.books, place.gas, message.gas, host.programs[message.target]
+    books, budget, limit, program = host.books, block.gas, message.gas, host.programs[message.target]
     gas = limit - base_gas - BYTE_GAS * len(message.data)
     budget.charge(limit)
     result, lacked = _NOT_STARTED, ""
     if gas >= 0:
         message = core.evm.Message(message.sender, message.target, message.data, gas, 0, *message[5:])
-        result = _execute(host, place, message)
-        if message.code is not None and place.has(Gate.PROGRAM_NEEDS_ARE_CHECKED):
-            result, lacked = _scanned(host, place, message.code, result)
+        result = _execute(host, block, message)
+        if message.code is not None and block.has(Gate.PROGRAM_NEEDS_ARE_CHECKED):
+            result, lacked = _scanned(host, block, message.code, result)
     budget.charge(-result.gas_left)
 
     status, output, failure = _STATUSES[result.status], result.output, ""
     events: tuple[ProgramEvent, ...] = ()
     if status != RETURNED:
         failure = lacked or revert_reason(output) or f"{status.replace('_', ' ')} at position {result.pc}"
-    elif failure := _store(host, place, program, result, is_deployment=message.code is not None):
+    elif failure := _store(host, block, program, result, is_deployment=message.code is not None):
         status, output = OVER_LIMIT, b""
         host.undo(0)
     else:
@@ -97,18 +97,18 @@ def run(
     return report
 
 
-def _execute(host: Host, place: BlockContext, message: core.evm.Message) -> core.evm.Result:
+def _execute(host: Host, block: BlockContext, message: core.evm.Message) -> core.evm.Result:
     try:
-        if place.gas.observer is None:
-            return core.run_program(host, environment_of(place), message, place.gas.is_trial)
-        return core.trace_program(host, environment_of(place), message, place.gas.observer, core.keccak256)
+        if block.gas.observer is None:
+            return core.run_program(host, environment_of(block), message, block.gas.is_trial)
+        return core.trace_program(host, environment_of(block), message, block.gas.observer, core.keccak256)
     except HostError as carrier:
-        place.gas.charge(-carrier.gas_left)
+        block.gas.charge(-carrier.gas_left)
         error = carrier.error
     raise error
 
 
-def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.Result) -> tuple[core.evm.Result, str]:
+def _scanned(host: Host, block: BlockContext, creation: bytes, result: core.evm.Result) -> tuple[core.evm.Result, str]:
     """Scan a deployment's code, and fail the deployment if it needs an instruction that this EVM lacks.
 
     Return the result, and a text that names the missing instruction, if any.
@@ -123,7 +123,7 @@ def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.
     if result.status == statuses.OUT_OF_GAS or len(result.output) > (MAX_CODE_BYTES if has_returned else 0):
         return result, ""
     code = result.output if has_returned else creation
-    scan = Scan(code, selectors_of(place.rules_version), result.gas_left // SCAN_GAS)
+    scan = Scan(code, selectors_of(block.rules_version), result.gas_left // SCAN_GAS)
     gas_left = result.gas_left - SCAN_GAS * scan.steps
     result = result._replace(gas_left=max(gas_left, 0))
     if has_returned and (scan.missing_feature or gas_left < 0):
@@ -136,7 +136,7 @@ def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.
     return result, f"needs {need.name} at position {need.pc}" if need else ""
 
 
-def _store(host: Host, place: BlockContext, program: bytes, result: core.evm.Result, *, is_deployment: bool) -> str:
+def _store(host: Host, block: BlockContext, program: bytes, result: core.evm.Result, *, is_deployment: bool) -> str:
     """Write the changes of a run that has returned, or else return the limit that it exceeds."""
     books, output = host.books, result.output
     if is_deployment and not 0 < len(output) <= MAX_CODE_BYTES:
@@ -162,7 +162,7 @@ def _store(host: Host, place: BlockContext, program: bytes, result: core.evm.Res
     if is_deployment:
         books.put(FileRow, file_key(program, File.CODE), FileRow(output))
     if event_bytes:
-        place.gas.event_bytes[require_program(books, program).party] += event_bytes
+        block.gas.event_bytes[require_program(books, program).party] += event_bytes
     return ""
 
 

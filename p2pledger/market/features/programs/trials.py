@@ -66,14 +66,14 @@ def program_read(read: Reading, fields: Fields) -> ProgramRun:
     program, caller = fields.binary("program", 32), optional(fields, "caller")
     data, time_ms = fields.binary("data", most=MAX_DATA_BYTES), fields.integer("time_ms", most=MAX_TIME * 1_000)
     read.scope.require("a program as", [caller or program])
-    books, place = Books(read.version), _place(read, time_ms)
+    books, block = Books(read.version), _trial_block(read, time_ms)
     try:
         require_active(books, program)
         if caller:
             require_no_program(books, caller)
         message = core.evm.Message(address_of(caller or bytes(32)), address_of(program), data, MAX_GAS, is_static=True)
-        report = run(Host(books, place, program, caller, 0, {}), place, "read", caller, message)
-        require_none_closed(books, place)
+        report = run(Host(books, block, program, caller, 0, {}), block, "read", caller, message)
+        require_none_closed(books, block)
     except Refused as refusal:
         raise NoView(refusal.reason.title, refusal.rule or refusal.reason.sentence) from None
     if time_ms or not caller:
@@ -84,8 +84,8 @@ def program_read(read: Reading, fields: Fields) -> ProgramRun:
 def program_simulation(read: Reading, fields: Fields) -> ProgramSimulation:
     """The cost, output, events and movements of a deployment, call or wake-up, if it were signed and ran next."""
     operation, time_ms, books = _operation(read, fields), _time_ms(fields), Books(read.version)
-    place = _place(read, time_ms)
-    code, rule = _execute(books, place, operation)
+    block = _trial_block(read, time_ms)
+    code, rule = _execute(books, block, operation)
     if time_ms:
         _require_storage(read, books)
     movements = [
@@ -96,18 +96,18 @@ def program_simulation(read: Reading, fields: Fields) -> ProgramSimulation:
         or (isinstance(operation, DeployProgram) and operation.id in (each.source, each.target))
     ]
     runs = [each.report for each in runs_in(books.report_entries, has_failed=bool(code))]
-    return ProgramSimulation(place.time_ms, code, rule, tuple(runs), tuple(movements))
+    return ProgramSimulation(block.time_ms, code, rule, tuple(runs), tuple(movements))
 
 
 def program_trace(read: Reading, fields: Fields) -> ProgramTrace:
     """A page of the EVM steps of a simulated deployment, call or wake-up."""
     operation, time_ms, books = _operation(read, fields), _time_ms(fields), Books(read.version)
     tracer = Tracer(fields.integer("first", most=MAX_FIRST_STEP))
-    _execute(books, _place(read, time_ms), operation)
+    _execute(books, _trial_block(read, time_ms), operation)
     _require_storage(read, books)
     if runs_in(books.report_entries, has_failed=False):
         with suppress(PageFull):
-            _execute(Books(read.version), _place(read, time_ms, tracer.step), operation)
+            _execute(Books(read.version), _trial_block(read, time_ms, tracer.step), operation)
     return tracer.page()
 
 
@@ -146,9 +146,9 @@ def _require_storage(read: Reading, books: Books) -> None:
             raise read.scope.refusal("the storage of a program that this run reaches")
 
 
-def _place(read: Reading, time_ms: int, observer: Observer | None = None) -> BlockContext:
-    place, gas = read.place, GasBudget(observer=observer, is_trial=True)
-    return replace(place, height=place.height + 1, time_ms=max(time_ms, place.time_ms), gas=gas)
+def _trial_block(read: Reading, time_ms: int, observer: Observer | None = None) -> BlockContext:
+    block, gas = read.block, GasBudget(observer=observer, is_trial=True)
+    return replace(block, height=block.height + 1, time_ms=max(time_ms, block.time_ms), gas=gas)
 
 
 def _time_ms(fields: Fields) -> int:
@@ -164,20 +164,20 @@ def _operation(read: Reading, fields: Fields) -> RunningOperation:
     return operation
 
 
-def _execute(books: Books, place: BlockContext, operation: RunningOperation) -> tuple[int, str]:
+def _execute(books: Books, block: BlockContext, operation: RunningOperation) -> tuple[int, str]:
     """Execute an operation, and return the reason code and the rule name of its receipt."""
-    if not operation.exists_in(place.rules_version):
+    if not operation.exists_in(block.rules_version):
         return int(Reason.NOT_IN_FORCE), ""
     try:
         require_account(books, operation.by)
         require_no_program(books, operation.by)
         require_may_sign(books, operation.by, operation, (operation,))
         try:
-            RULES[type(operation)].execute(books, operation, place)
+            RULES[type(operation)].execute(books, operation, block)
         except Refused:
-            require_none_closed(books, place)
+            require_none_closed(books, block)
             raise
-        require_none_closed(books, place)
+        require_none_closed(books, block)
     except Refused as refusal:
         return int(refusal.reason), refusal.rule
     return 0, ""

@@ -57,16 +57,16 @@ class PortAccountRule:
         yield holder_of(books, operation.account)
         yield operation.custodian
 
-    def execute(self, books: Books, operation: PortAccount, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PortAccount, block: BlockContext) -> None:
         account, custodian = operation.account, operation.custodian
         row = books.row(Owner, account)
         if row is None or not is_expelled(books, row.custodian):
             raise Refused(Reason.BAD_CUSTODY, "its custodian is not expelled")
         require_no_sub_account(books, account)
-        permissions.require(books, place, custodian, RegisterAccount.code)
+        permissions.require(books, block, custodian, RegisterAccount.code)
         require_fitting(books, RegisterAccount(account, row.owner, custodian, row.tier, row.kind, operation.upper))
         books.put(Owner, account, replace(row, custodian=custodian, upper=operation.upper or NOBODY))
-        hand_over(books, place, account, operation.policy)
+        hand_over(books, block, account, operation.policy)
 
 
 class PortHoldingRule:
@@ -85,7 +85,7 @@ class PortHoldingRule:
         yield operation.customer
         yield holder_of(books, operation.target)
 
-    def execute(self, books: Books, operation: PortHolding, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: PortHolding, block: BlockContext) -> None:
         account, customer, asset, target = operation.account, operation.customer, operation.asset, operation.target
         is_own = beneficial_owner_of(books, target) == customer
         may_leave = is_expelled(books, account) or (is_own and is_restricted(books, asset))
@@ -94,15 +94,15 @@ class PortHoldingRule:
         sub_account = sub_account_of(books, account, customer)
         if target in (account, sub_account) or not (is_own or is_omnibus(books, target)):
             raise Refused(Reason.BAD_CUSTODY, "the target is not the customer's, nor an omnibus account")
-        if sub_account and is_expelled(books, account) and place.has(Gate.PORTING_ENDS_OFFERS):
-            _withdraw_from_sale(books, place, sub_account, asset)
+        if sub_account and is_expelled(books, account) and block.has(Gate.PORTING_ENDS_OFFERS):
+            _withdraw_from_sale(books, block, sub_account, asset)
         pooled = allocated(books, account, asset, customer)
         share = pooled + (books.holding(asset, sub_account).free if sub_account else 0)
         if not share:
             raise Refused(Reason.INSUFFICIENT_ALLOCATION, "share")
         if not is_own:
-            permissions.require(books, place, target, Allocate.code, asset=asset, amount=share)
-        require_unordered(books, place, account, asset, customer, pooled)
+            permissions.require(books, block, target, Allocate.code, asset=asset, amount=share)
+        require_unordered(books, block, account, asset, customer, pooled)
         if share > pooled and is_omnibus_frozen(books, account):
             raise Refused(Reason.ORDER_STOPS, "the omnibus account is frozen")
         if pooled:
@@ -111,23 +111,23 @@ class PortHoldingRule:
         for source, amount in ((account, pooled), (sub_account, share - pooled)):
             if amount:
                 route = source, FREE_SPOT, target, FREE_SPOT
-                move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code))
+                move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation.code))
         if not is_own:
             if books.holding(asset, target).free < before + share:
                 raise Refused(Reason.ORDER_STOPS, "an order would take them from the new custodian")
-            credit_customer(books, target, asset, customer, share, place)
+            credit_customer(books, target, asset, customer, share, block)
 
 
-def _withdraw_from_sale(books: Books, place: BlockContext, sub_account: bytes, asset: bytes) -> None:
+def _withdraw_from_sale(books: Books, block: BlockContext, sub_account: bytes, asset: bytes) -> None:
     """End the offers and trading orders that hold a sub-account's units. Nobody can trade with them any more."""
     spots = [spot for spot, _ in islice(encumbrances_of(books, asset, sub_account), _MAX_READ)]
     references = [spot.reference for spot in spots if spot.bucket is Bucket.ESCROWED][:MAX_WITHDRAWN]
-    place.effort.add(len(spots) * SEARCH_STEP_WORK + len(references) * MATCH_WORK)
+    block.effort.add(len(spots) * SEARCH_STEP_WORK + len(references) * MATCH_WORK)
     for reference in references:
         if (offer := books.row(OfferRow, reference)) is not None:
-            end_offer(books, place, reference, offer, WithdrawOffer.code)
+            end_offer(books, block, reference, offer, WithdrawOffer.code)
         elif (order := open_order(books, reference)) is not None:
-            OrderBook(books, place, order.book).cancel(Resting(reference, order), Refused(Reason.EXPELLED, "ported"))
+            OrderBook(books, block, order.book).cancel(Resting(reference, order), Refused(Reason.EXPELLED, "ported"))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -138,7 +138,7 @@ class SetRecoveryRule:
     def must_sign(self, books: Books, operation: SetRecovery) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: SetRecovery, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetRecovery, block: BlockContext) -> None:
         account, guardians = operation.account, operation.guardians
         if not bool(guardians) <= operation.threshold <= len(guardians):
             raise Refused(Reason.BAD_RECOVERY, "the threshold is 1 to the number of guardians")
@@ -149,10 +149,10 @@ class SetRecoveryRule:
         present = guardians_of(books, account)
         terms = guardians, operation.threshold, operation.lock_hours, operation.may_suspend
         if GuardiansRow(*terms) != present:
-            effective_ms = place.time_ms + present.lock_hours * _HOUR_MS
+            effective_ms = block.time_ms + present.lock_hours * _HOUR_MS
             books.put(GuardiansChange, GuardiansChange.key(account), GuardiansChange(*terms, effective_ms))
             schedule(books, effective_ms, DueKind.GUARDIANS, account)
-            change_guardians(books, place, account)
+            change_guardians(books, block, account)
 
 
 class StartRecoveryRule:
@@ -168,7 +168,7 @@ class StartRecoveryRule:
     def must_sign(self, books: Books, operation: StartRecovery) -> Iterator[bytes]:
         yield from operation.guardians
 
-    def execute(self, books: Books, operation: StartRecovery, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: StartRecovery, block: BlockContext) -> None:
         terms, pending = guardians_of(books, operation.account), pending_recovery(books, operation.account)
         if not set(operation.guardians) <= set(terms.guardians):
             raise Refused(Reason.BAD_RECOVERY, "not a guardian of this account")
@@ -178,7 +178,7 @@ class StartRecoveryRule:
             raise Refused(Reason.BAD_RECOVERY, "an order of authority is pending")
         if operation.suspend and not terms.may_suspend:
             raise Refused(Reason.BAD_RECOVERY, "these guardians may not suspend the keys")
-        _start(books, place, operation, operation.guardians, terms.lock_hours, suspend=operation.suspend)
+        _start(books, block, operation, operation.guardians, terms.lock_hours, suspend=operation.suspend)
 
 
 class OrderRecoveryRule:
@@ -195,15 +195,15 @@ class OrderRecoveryRule:
         yield operation.authority
         yield operation.approver
 
-    def execute(self, books: Books, operation: OrderRecovery, place: BlockContext) -> None:
-        permissions.require(books, place, operation.authority, operation.code)
+    def execute(self, books: Books, operation: OrderRecovery, block: BlockContext) -> None:
+        permissions.require(books, block, operation.authority, operation.code)
         require_account(books, operation.account)
         by = operation.authority, operation.approver
         if not _two_regulators(books, by, operation.account):
             raise Refused(Reason.SECOND_APPROVER, "two regulators, neither of them the account's party")
-        if _is_voter(books, place, operation.account):
+        if _is_voter(books, block, operation.account):
             raise Refused(Reason.BAD_RECOVERY, "the account has a validator's vote: unseat it by vote first")
-        _start(books, place, operation, by, operation.lock_hours, document=operation.document)
+        _start(books, block, operation, by, operation.lock_hours, document=operation.document)
 
 
 class CancelRecoveryRule:
@@ -220,7 +220,7 @@ class CancelRecoveryRule:
     def must_sign(self, books: Books, operation: CancelRecovery) -> Iterator[bytes]:
         yield from operation.by
 
-    def execute(self, books: Books, operation: CancelRecovery, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CancelRecovery, block: BlockContext) -> None:
         account, by = operation.account, operation.by
         row, terms = pending_recovery(books, account), guardians_of(books, account)
         if row is None or row.number != operation.number:
@@ -230,18 +230,18 @@ class CancelRecoveryRule:
                 raise Refused(Reason.BAD_RECOVERY, "only two regulators cancel an order")
             if len(set(by) & set(terms.guardians)) < (1 if account in by else terms.threshold):
                 raise Refused(Reason.BAD_RECOVERY, "needs owner and a guardian, enough guardians, or two regulators")
-        _stop(books, place, account, replace(row, status=RecoveryStatus.CANCELLED))
+        _stop(books, block, account, replace(row, status=RecoveryStatus.CANCELLED))
 
 
-def complete_recovery(books: Books, place: BlockContext, account: bytes) -> int:
+def complete_recovery(books: Books, block: BlockContext, account: bytes) -> int:
     """Scheduled task: completes a recovery when its time lock ends."""
     row = pending_recovery(books, account)
     if row is None:
         raise Refused(Reason.NO_RECOVERY)
     if row.document:
         stands = _two_regulators(books, row.by, account) and _versions(books, row.by) == row.versions
-        if not stands or _is_voter(books, place, account):
-            _stop(books, place, account, replace(row, status=RecoveryStatus.LAPSED))
+        if not stands or _is_voter(books, block, account):
+            _stop(books, block, account, replace(row, status=RecoveryStatus.LAPSED))
             return 1
         books.put(GuardiansRow, GuardiansRow.key(account), None)
     _drop_change(books, account)
@@ -251,17 +251,17 @@ def complete_recovery(books: Books, place: BlockContext, account: bytes) -> int:
     return 1
 
 
-def change_guardians(books: Books, place: BlockContext, account: bytes) -> int:
+def change_guardians(books: Books, block: BlockContext, account: bytes) -> int:
     """Scheduled task: applies a pending recovery policy, if it is due and no recovery is running."""
     change = books.row(GuardiansChange, GuardiansChange.key(account))
-    if change is not None and change.effective_ms <= place.time_ms and pending_recovery(books, account) is None:
+    if change is not None and change.effective_ms <= block.time_ms and pending_recovery(books, account) is None:
         row = GuardiansRow(change.guardians, change.threshold, change.lock_hours, change.may_suspend)
         books.put(GuardiansRow, GuardiansRow.key(account), row if row.guardians else None)
         _drop_change(books, account)
     return 1
 
 
-def hand_over(books: Books, place: BlockContext, account: bytes, policy: Policy) -> None:
+def hand_over(books: Books, block: BlockContext, account: bytes, policy: Policy) -> None:
     """Give an account the new keys that its owning party has chosen, and remove the guardians that the old keys named.
 
     A recovery that regulators ordered stays. So do the guardians of a party's own account, since its current keys have
@@ -276,14 +276,14 @@ def hand_over(books: Books, place: BlockContext, account: bytes, policy: Policy)
         if row is not None and row.document:
             books.put(RecoveryRow, RecoveryRow.key(account), replace(row, suspended=()))
         elif row is not None:
-            _stop(books, place, account, replace(row, suspended=(), status=RecoveryStatus.CANCELLED))
+            _stop(books, block, account, replace(row, suspended=(), status=RecoveryStatus.CANCELLED))
     _set_policy(books, account, policy)
     update_key_names(books, account, policy)
 
 
 def _start(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     operation: StartRecovery | OrderRecovery,
     by: tuple[bytes, ...],
     lock_hours: int,
@@ -291,7 +291,7 @@ def _start(
     document: bytes = b"",
     suspend: bool = False,
 ) -> None:
-    account, effective_ms = operation.account, place.time_ms + lock_hours * _HOUR_MS
+    account, effective_ms = operation.account, block.time_ms + lock_hours * _HOUR_MS
     require_no_program(books, account)
     require_no_sub_account(books, account)
     earlier = books.row(RecoveryRow, RecoveryRow.key(account))
@@ -306,12 +306,12 @@ def _start(
     schedule(books, effective_ms, DueKind.RECOVERY, account)
 
 
-def _stop(books: Books, place: BlockContext, account: bytes, row: RecoveryRow) -> None:
+def _stop(books: Books, block: BlockContext, account: bytes, row: RecoveryRow) -> None:
     for policy in row.suspended:
         _set_policy(books, account, policy)
     books.put(RecoveryRow, RecoveryRow.key(account), replace(row, suspended=()))
     unschedule(books, row.effective_ms, DueKind.RECOVERY, account)
-    change_guardians(books, place, account)
+    change_guardians(books, block, account)
 
 
 def _drop_change(books: Books, account: bytes) -> None:
@@ -332,8 +332,8 @@ def _versions(books: Books, accounts: Sequence[bytes]) -> tuple[int, ...]:
     return tuple([require_account(books, one).policy.version for one in accounts])
 
 
-def _is_voter(books: Books, place: BlockContext, account: bytes) -> bool:
-    first = place.spec.epoch_of(place.height)
+def _is_voter(books: Books, block: BlockContext, account: bytes) -> bool:
+    first = block.spec.epoch_of(block.height)
     seats = {seat for ahead in range(EPOCHS_AHEAD + 1) for seat in books.validators_in_force(first + ahead).members}
     return any(voter_of(books, seat) == account for seat in seats)
 

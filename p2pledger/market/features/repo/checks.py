@@ -62,25 +62,25 @@ def require_in_force(books: Books, agreement: bytes) -> AgreementRow:
     return row
 
 
-def require_day(calendar: CalendarRow, place: BlockContext, day: int) -> int:
+def require_day(calendar: CalendarRow, block: BlockContext, day: int) -> int:
     """Return the day, or today for 0. Refuse unless it is a business day whose cut-off is still to come."""
-    today = calendar.day_of(place.time_ms)
+    today = calendar.day_of(block.time_ms)
     day = day or today
     require(day <= today + _MOST_DAYS_AHEAD, "the day is more than 100 years ahead")
-    if not calendar.is_business_day(day) or place.time_ms > calendar.cut_off_ms(day):
-        raise Refused(Reason.BAD_REPO, calendar.next_open(day, place.time_ms))
+    if not calendar.is_business_day(day) or block.time_ms > calendar.cut_off_ms(day):
+        raise Refused(Reason.BAD_REPO, calendar.next_open(day, block.time_ms))
     return day
 
 
 def require_eligible(
-    books: Books, place: BlockContext, terms: AgreeRepoTerms, giver: bytes, asset: bytes, units: int
+    books: Books, block: BlockContext, terms: AgreeRepoTerms, giver: bytes, asset: bytes, units: int
 ) -> None:
     """Refuse collateral unless the agreement lists it and the other side, which may come to own it, may hold it."""
     require(any(each.asset == asset for each in terms.eligible), "the agreement does not list the asset as eligible")
     require(not require_asset(books, asset).flags & AssetFlag.MATURED, f"{asset_text(asset)} has matured")
     require_unrestricted(books, asset, "collateral")
     taker = terms.other if giver == terms.by else terms.by
-    holders.judge(books, place, asset, holder_of(books, taker), units, giver=holder_of(books, giver))
+    holders.judge(books, block, asset, holder_of(books, taker), units, giver=holder_of(books, giver))
 
 
 def require_covered(prices: Prices, missing: int, what: str) -> None:
@@ -92,7 +92,7 @@ def require_covered(prices: Prices, missing: int, what: str) -> None:
         raise Refused(Reason.MARGIN_SHORT, f"{what}: {amount_text(missing, decimals)} short")
 
 
-def require_unordered(books: Books, place: BlockContext, pledges: Iterable[Pledge]) -> None:
+def require_unordered(books: Books, block: BlockContext, pledges: Iterable[Pledge]) -> None:
     """Refuse if a regulatory order covers one of these pledges.
 
     A pledge ranks before the order, which gets only the surplus. The two sides must not reduce that surplus by securing
@@ -101,7 +101,7 @@ def require_unordered(books: Books, place: BlockContext, pledges: Iterable[Pledg
     for asset, account in sorted({(each.asset, each.account) for each in pledges}):
         for identifier in orders_over(books, asset, account):
             order = books.row(OrderRow, identifier)
-            if order is not None and order.stands_at(place.time_ms):
+            if order is not None and order.stands_at(block.time_ms):
                 raise Refused(Reason.ORDER_STOPS, name_of(identifier))
 
 
@@ -111,18 +111,18 @@ def require_unused(books: Books, identifier: bytes) -> None:
     require_not_retired(books, identifier)
 
 
-def require_unordered_side(books: Books, place: BlockContext, terms: AgreeRepoTerms, account: bytes) -> None:
+def require_unordered_side(books: Books, block: BlockContext, terms: AgreeRepoTerms, account: bytes) -> None:
     """Refuse if a regulatory order covers anything that an account has pledged under the agreement."""
     if require_account(books, account).flags & AccountFlag.ORDERED:
         pledges = pledges_of(books, terms, repos_under(books, terms.id))
-        require_unordered(books, place, [each for each in pledges if each.account == account])
+        require_unordered(books, block, [each for each in pledges if each.account == account])
 
 
-def check_repo(books: Books, place: BlockContext, row: RepoRow, before: RepoRow | None = None) -> None:
+def check_repo(books: Books, block: BlockContext, row: RepoRow, before: RepoRow | None = None) -> None:
     """Check a new repo as a trade, or a repo's new terms. Only their increase over ``before`` must fit the limits."""
     consents = dict.fromkeys((row.seller, row.buyer), OpenRepo.code)
     legs = sale_legs(row.seller, row.buyer, row.asset, row.units, row.money, row.cash)
-    check_trade(books, place, Trade(legs, consents))
+    check_trade(books, block, Trade(legs, consents))
     earlier = {leg.asset: leg.amount for leg in opening_legs(before)} if before else {}
     added = [leg._replace(amount=max(0, leg.amount - earlier.get(leg.asset, 0))) for leg in opening_legs(row)]
-    check_trade(books, place, Trade(added, {}, Funding.PREFUNDED if row.is_running else Funding.ON_CREDIT))
+    check_trade(books, block, Trade(added, {}, Funding.PREFUNDED if row.is_running else Funding.ON_CREDIT))

@@ -97,25 +97,25 @@ class CloseOutReposRule:
         if operation.agreed:
             yield operation.other
 
-    def execute(self, books: Books, operation: CloseOutRepos, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CloseOutRepos, block: BlockContext) -> None:
         identifier = agreement_id(operation.by, operation.other, operation.money)
         row = require_in_force(books, identifier)
         for account in self.must_sign(books, operation):
-            permissions.require(books, place, account, operation.code)
-        repos = current_repos(books, place, identifier)
+            permissions.require(books, block, account, operation.code)
+        repos = current_repos(books, block, identifier)
         pledges, outturns = pledges_of(books, row.terms, repos), outturn_assets(books, identifier, repos)
         if operation.agreed:
-            require_unordered(books, place, pledges)
+            require_unordered(books, block, pledges)
         else:
-            require(_is_in_default(books, place, row, repos, operation.other), "the other side is not in default")
-        prices = _prices_obtained(books, place, row.terms, operation)
+            require(_is_in_default(books, block, row, repos, operation.other), "the other side is not in default")
+        prices = _prices_obtained(books, block, row.terms, operation)
         calendar = calendar_under(books, identifier)
-        repos = [with_late_days(with_closed_days(place, calendar, each, prices.day), prices.day) for each in repos]
-        unpriced = _add_income(prices, operation, repos, pledges) if place.has(Gate.CLOSE_OUT_VALUES) else set()
+        repos = [with_late_days(with_closed_days(block, calendar, each, prices.day), prices.day) for each in repos]
+        unpriced = _add_income(prices, operation, repos, pledges) if block.has(Gate.CLOSE_OUT_VALUES) else set()
         debtor, net_sum = net_debt(prices, repos)
         for each in repos:
             end_day = min(each.end_day or prices.day, prices.day)
-            put_repo(books, place, replace(each, status=RepoStatus.CLOSED_OUT, end_day=end_day))
+            put_repo(books, block, replace(each, status=RepoStatus.CLOSED_OUT, end_day=end_day))
         for debt in debts_under(books, identifier):
             if prices.rate_of_debt(debt.money):
                 put_debt(books, debt, 0)
@@ -143,21 +143,21 @@ class _Balance:
 
 
 def _is_in_default(
-    books: Books, place: BlockContext, row: AgreementRow, repos: Sequence[RepoRow], account: bytes
+    books: Books, block: BlockContext, row: AgreementRow, repos: Sequence[RepoRow], account: bytes
 ) -> bool:
     delays = [each.delay for each in repos] + [each.delay for each in debts_under(books, row.terms.id)]
     if any(delay.is_default_of(account) for delay in delays):
         return True
     if not row.call.is_default_of(account):
         return False
-    debtor, missing = margin_needed(Prices(books, place, row.terms), row, repos)
-    if place.has(Gate.MARGIN_CALLS):
+    debtor, missing = margin_needed(Prices(books, block, row.terms), row, repos)
+    if block.has(Gate.MARGIN_CALLS):
         return overdue_total(withdraw_excess(row.open_calls, debtor, missing, row.terms.threshold + 1)) > 0
     return debtor == account and missing > row.terms.threshold
 
 
-def _prices_obtained(books: Books, place: BlockContext, terms: AgreeRepoTerms, operation: CloseOutRepos) -> Prices:
-    prices = Prices(books, place, terms, with_haircuts=False)
+def _prices_obtained(books: Books, block: BlockContext, terms: AgreeRepoTerms, operation: CloseOutRepos) -> Prices:
+    prices = Prices(books, block, terms, with_haircuts=False)
     tolerance = Fraction(terms.price_tolerance - NO_RATE, BILLION)
     for each in operation.prices:
         require(each.asset != terms.money, "the money of the agreement has no price")
@@ -182,7 +182,7 @@ def _add_income(
     obtained = {each.asset: DatedPrice(prices.of(each.asset), prices.day) for each in operation.prices}
     values = CloseOutValues(prices.books, operation.money, lambda asset: obtained.get(asset) or prices.dated(asset))
     assets = {asset for row in repos if row.is_running for asset in row.collateral} | {each.asset for each in pledges}
-    found = {asset: values.unit_value(asset, Entitlement(prices.place.time_ms)) for asset in sorted(assets)}
+    found = {asset: values.unit_value(asset, Entitlement(prices.block.time_ms)) for asset in sorted(assets)}
     for asset, value in found.items():
         if value is None and operation.agreed:
             prices.of(asset)  # It refuses, since two sides that agree can state every price.
@@ -192,7 +192,7 @@ def _add_income(
 
 def _pay(prices: Prices, operation: CloseOutRepos, balance: _Balance) -> None:
     """Pay as much of the net sum as possible now, release all pledges, and record the rest as debts."""
-    books, place, money, code = prices.books, prices.place, operation.money, operation.code
+    books, block, money, code = prices.books, prices.block, operation.money, operation.code
     debtor, left = balance.debtor, balance.net_sum
     creditor = operation.other if debtor == operation.by else operation.by
     owes_securities = any(buyer == operation.other for buyer, _ in balance.in_kind)
@@ -200,13 +200,13 @@ def _pay(prices: Prices, operation: CloseOutRepos, balance: _Balance) -> None:
     if debtor == operation.by and not is_second:  # It has not defaulted, so it keeps its collateral if it can pay.
         payment = Delivery(code)
         payment.transfer(money, debtor, creditor, left)
-        left = left if payment.attempt(books, place) else 0
+        left = left if payment.attempt(books, block) else 0
 
     def take(pledge: Pledge, units: int) -> None:
         receiver = creditor if pledge.account == debtor else debtor
         route = pledge.account, Spot(Bucket.PLEDGED, pledge.reference), receiver, FREE_SPOT
         is_outturn = pledge.asset in balance.outturns
-        move(books, place, Movement(pledge.asset, *route, units, Cause.OWNER, code, is_outturn=is_outturn))
+        move(books, block, Movement(pledge.asset, *route, units, Cause.OWNER, code, is_outturn=is_outturn))
 
     release, debts, unused = Delivery(code), Counter(balance.in_kind), []
     for each in balance.pledges:
@@ -226,7 +226,7 @@ def _pay(prices: Prices, operation: CloseOutRepos, balance: _Balance) -> None:
                 take(each, each.units)
                 release.pledge(each.asset, each.account, each.reference, each.units)
                 debts[operation.by, each.asset] += each.units
-    release.make(books, place)
+    release.make(books, block)
     if left:  # Below zero it is the change for the last unit taken.
         debts[debtor if left > 0 else creditor, money] += abs(left)
     _owe(prices, operation, debts, balance.outturns)
@@ -236,16 +236,16 @@ def _owe(
     prices: Prices, operation: CloseOutRepos, debts: Mapping[tuple[bytes, bytes], int], outturns: Collection[bytes]
 ) -> None:
     """Record the remaining debts, given by payer and asset. Those of the closing side wait for the defaulter's."""
-    books, place, agreement = prices.books, prices.place, prices.terms.id
+    books, block, agreement = prices.books, prices.block, prices.terms.id
     unpaid = tuple([asset for payer, asset in debts if payer == operation.other])
     for (payer, asset), amount in debts.items():
         payee, awaited = (operation.by, ()) if payer == operation.other else (operation.other, unpaid)
-        if place.has(Gate.CONTRACT_DEBTS_SURVIVE):
+        if block.has(Gate.CONTRACT_DEBTS_SURVIVE):
             claim = payer, payee, asset, amount, DebtCause.REPO, agreement
-            owe(books, place, *claim, secures=awaited, is_outturn=asset != operation.money and asset in outturns)
+            owe(books, block, *claim, secures=awaited, is_outturn=asset != operation.money and asset in outturns)
         else:
             debt = debt_of(books, agreement, payer, payee, asset)
-            put_debt(books, replace(debt, amount=min(debt.amount + amount, U64_MAX)), place.time_ms)
+            put_debt(books, replace(debt, amount=min(debt.amount + amount, U64_MAX)), block.time_ms)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({CloseOutRepos: CloseOutReposRule()})

@@ -47,14 +47,14 @@ class Prices:
     def __init__(
         self,
         books: Books,
-        place: BlockContext,
+        block: BlockContext,
         terms: AgreeRepoTerms,
         *,
         with_haircuts: bool = True,
         is_new: bool = False,
     ) -> None:
-        self.books, self.place, self.terms = books, place, terms
-        self.day = require_calendar(books, terms.calendar).day_of(place.time_ms)
+        self.books, self.block, self.terms = books, block, terms
+        self.day = require_calendar(books, terms.calendar).day_of(block.time_ms)
         told = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
         row = books.row(AgreementRow, AgreementRow.key(terms.id)) or AgreementRow(terms)
         received, needs_currency = row.received, is_new or row.needs_currency
@@ -64,7 +64,7 @@ class Prices:
             terms.money,
             self.day,
             received,
-            rules_version=place.rules_version,
+            rules_version=block.rules_version,
             needs_currency=needs_currency,
         )
         self._haircuts = {each.asset: each.haircut for each in (*received, *terms.eligible)} if with_haircuts else {}
@@ -94,7 +94,7 @@ class Prices:
         try:
             return self.worth(asset, units)
         except Refused as refusal:
-            if not self.place.has(Gate.CLOSE_OUT_VALUES):
+            if not self.block.has(Gate.CLOSE_OUT_VALUES):
                 raise
             self.missing = self.missing or refusal.rule
         if not is_owed and not self._have_publishers_stopped:
@@ -119,7 +119,7 @@ class Prices:
         """Return the rate at which a debt is netted; None if it is in no money with a rate, and so stays apart."""
         if asset == self.terms.money:
             return Fraction(1)
-        if not currency_of(asset) or not self.place.has(Gate.DEFAULT_BRINGS_NO_GAIN):
+        if not currency_of(asset) or not self.block.has(Gate.DEFAULT_BRINGS_NO_GAIN):
             return None
         return self._known.get(asset) or self._valuation.price_or_par(asset) or None
 
@@ -168,14 +168,14 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     for row in repos:
         if row.is_running:
             securities = row.collateral.items() if row.passes_title else ()
-            owed = row.amount_due(prices.place, prices.day) - sum(
+            owed = row.amount_due(prices.block, prices.day) - sum(
                 prices.value(*each, is_owed=True) for each in securities
             )
             net += owed if row.seller == terms.by else -owed
     for debt in debts_under(prices.books, terms.id):
         if rate := prices.rate_of_debt(debt.money):
             net += int(debt.total * rate) * (1 if debt.payer == terms.by else -1)
-    amount = abs(net) if prices.place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(abs(net), U64_MAX)
+    amount = abs(net) if prices.block.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(abs(net), U64_MAX)
     return terms.by if net > 0 else terms.other, amount
 
 

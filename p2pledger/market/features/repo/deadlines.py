@@ -17,7 +17,7 @@ from p2pledger.primitives.frozen_records import replace
 __all__ = ["delayed", "retry_ms"]
 
 
-def delayed(books: Books, place: BlockContext, agreement: bytes, before: Delay, failure: Delay) -> Delay:
+def delayed(books: Books, block: BlockContext, agreement: bytes, before: Delay, failure: Delay) -> Delay:
     """Return a repo's ``Delay`` after another failed attempt. A side that was not short before gets the whole grace
     period.
     """
@@ -25,17 +25,17 @@ def delayed(books: Books, place: BlockContext, agreement: bytes, before: Delay, 
     if not deadline_ms or any(account not in before.short for account in failure.short):
         terms = require_agreement(books, agreement).terms
         calendar = require_calendar(books, terms.calendar)
-        last_day = calendar.business_days_after(calendar.day_of(place.time_ms), terms.grace_days)
-        deadline_ms = max(calendar.cut_off_ms(last_day), place.time_ms + RETRY_MS)
-    return replace(failure, deadline_ms=deadline_ms, is_overdue=place.time_ms >= deadline_ms)
+        last_day = calendar.business_days_after(calendar.day_of(block.time_ms), terms.grace_days)
+        deadline_ms = max(calendar.cut_off_ms(last_day), block.time_ms + RETRY_MS)
+    return replace(failure, deadline_ms=deadline_ms, is_overdue=block.time_ms >= deadline_ms)
 
 
-def retry_ms(calendar: CalendarRow, place: BlockContext, delay: Delay) -> int:
+def retry_ms(calendar: CalendarRow, block: BlockContext, delay: Delay) -> int:
     """Return the next retry time: hourly while the market is open, at the deadline, and then once a business day."""
-    today = calendar.day_of(place.time_ms)
+    today = calendar.day_of(block.time_ms)
     if delay.is_overdue or not calendar.is_business_day(today):
-        return calendar.next_settlement_ms(0, place.time_ms + 1)
-    time_ms = place.time_ms + RETRY_MS
+        return calendar.next_settlement_ms(0, block.time_ms + 1)
+    time_ms = block.time_ms + RETRY_MS
     if time_ms > calendar.cut_off_ms(today):
-        time_ms = max(place.time_ms + 1, calendar.opening_ms(calendar.business_day_from(today + 1)))
-    return min(time_ms, delay.deadline_ms) if delay.deadline_ms > place.time_ms else time_ms
+        time_ms = max(block.time_ms + 1, calendar.opening_ms(calendar.business_day_from(today + 1)))
+    return min(time_ms, delay.deadline_ms) if delay.deadline_ms > block.time_ms else time_ms

@@ -64,29 +64,29 @@ class Delivery:
                 else:
                     self.pledge(asset, row.seller, row.pledged_under, sign * units)
 
-    def make(self, books: Books, place: BlockContext) -> None:
+    def make(self, books: Books, block: BlockContext) -> None:
         """Make all movements, or refuse. For use in transactions."""
         for movement in self.movements(books):
-            move(books, place, movement)
+            move(books, block, movement)
 
-    def attempt(self, books: Books, place: BlockContext) -> Delay | None:
+    def attempt(self, books: Books, block: BlockContext) -> Delay | None:
         """Make all movements, for a scheduled task. If one fails, move nothing and return the cause and the sides that
         are short.
         """
         mark, why, short, is_forbidden = books.savepoint(), "", set(), False
         for movement in self.movements(books):
             try:
-                move(books, place, movement)
+                move(books, block, movement)
             except Refused as refusal:
                 why = why or f"{asset_text(movement.asset)}: {refusal.rule or refusal.reason.title}"
-                if account := _at_fault(books, place, movement, refusal):
+                if account := _at_fault(books, block, movement, refusal):
                     short.add(account)
                 else:
                     is_forbidden = True
         if not why:
             return None
         books.roll_back_to(mark)
-        if is_forbidden and place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):  # It would fail whatever the sides did.
+        if is_forbidden and block.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):  # It would fail whatever the sides did.
             short.clear()
         return Delay(why, tuple(sorted(short)))
 
@@ -121,7 +121,7 @@ class Delivery:
                 yield Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code, purpose)
 
 
-def _at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bytes | None:
+def _at_fault(books: Books, block: BlockContext, movement: Movement, refusal: Refused) -> bytes | None:
     if refusal.reason is Reason.INELIGIBLE:
         return movement.target
-    return movement.source if is_at_fault(books, place, movement, refusal) else None
+    return movement.source if is_at_fault(books, block, movement, refusal) else None

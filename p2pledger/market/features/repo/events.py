@@ -76,7 +76,7 @@ def _sides(books: Books, identifier: bytes) -> Iterator[bytes]:
 
 
 def _open_repo(
-    books: Books, place: BlockContext, identifier: bytes, code: int, by: bytes = b""
+    books: Books, block: BlockContext, identifier: bytes, code: int, by: bytes = b""
 ) -> tuple[RepoRow, Prices]:
     """Return an open repo with its income up to date, and today's prices.
 
@@ -85,45 +85,45 @@ def _open_repo(
     row = require_repo(books, identifier)
     require(row.is_open, f"the repo is {row.status.name.lower().replace('_', ' ')}")
     for account in (by,) if by else (row.seller, row.buyer):
-        permissions.require(books, place, account, code, asset=row.asset, amount=row.units)
-    [row] = caught_up(books, place, [row])
-    prices = Prices(books, place, require_agreement(books, row.agreement).terms)
-    row = with_closed_days(place, calendar_under(books, row.agreement), row, prices.day)
-    return with_late_days(replace(row, noted_ms=place.time_ms), prices.day), prices
+        permissions.require(books, block, account, code, asset=row.asset, amount=row.units)
+    [row] = caught_up(books, block, [row])
+    prices = Prices(books, block, require_agreement(books, row.agreement).terms)
+    row = with_closed_days(block, calendar_under(books, row.agreement), row, prices.day)
+    return with_late_days(replace(row, noted_ms=block.time_ms), prices.day), prices
 
 
 def _change(
-    books: Books, place: BlockContext, delivery: Delivery, cause: BusinessCause, before: RepoRow, *after: RepoRow
+    books: Books, block: BlockContext, delivery: Delivery, cause: BusinessCause, before: RepoRow, *after: RepoRow
 ) -> None:
     """Replace a repo. Added cover meets the oldest margin calls, or all if the rest is within the threshold."""
     agreement = require_agreement(books, before.agreement)
-    debtor = agreement.call.short[0] if agreement.called and place.has(Gate.MARGIN_CALLS) else b""
-    lacking = _shortfall_of(books, place, agreement.terms, debtor)
+    debtor = agreement.call.short[0] if agreement.called and block.has(Gate.MARGIN_CALLS) else b""
+    lacking = _shortfall_of(books, block, agreement.terms, debtor)
     delivery.change(cause, before, *after)
     for row in after:
-        put_repo(books, place, row)
-    delivery.make(books, place)
-    if (left := _shortfall_of(books, place, agreement.terms, debtor)) < lacking:
+        put_repo(books, block, row)
+    delivery.make(books, block)
+    if (left := _shortfall_of(books, block, agreement.terms, debtor)) < lacking:
         agreement = require_agreement(books, before.agreement)
         calls = credit_pledge(agreement.open_calls, debtor, lacking - left) if left > agreement.terms.threshold else ()
         put_agreement(books, agreement.with_calls(calls), agreement.next_ms)
 
 
-def _shortfall_of(books: Books, place: BlockContext, terms: AgreeRepoTerms, account: bytes) -> int:
+def _shortfall_of(books: Books, block: BlockContext, terms: AgreeRepoTerms, account: bytes) -> int:
     if not account:
         return 0
-    debtor, missing = shortfall(Prices(books, place, terms), repos_under(books, terms.id))
+    debtor, missing = shortfall(Prices(books, block, terms), repos_under(books, terms.id))
     return missing if debtor == account else 0
 
 
-def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: bytes, units: int = 0) -> RepoRow:
+def _with_collateral(prices: Prices, block: BlockContext, row: RepoRow, asset: bytes, units: int = 0) -> RepoRow:
     """Return the repo with other collateral. If ``units`` is 0, use the fewest units that cover its cash."""
-    require_eligible(prices.books, place, prices.terms, row.seller, asset, 0)
+    require_eligible(prices.books, block, prices.terms, row.seller, asset, 0)
     require(prices.of(asset), f"{asset_text(asset)} is worth nothing")
     units = units or max(1, ceil(row.cash / prices.of(asset)))
     require_no_overflow(0, units)
     more = units - row.units if asset == row.asset else units
-    require_eligible(prices.books, place, prices.terms, row.seller, asset, max(0, more))
+    require_eligible(prices.books, block, prices.terms, row.seller, asset, max(0, more))
     return replace(row, asset=asset, units=units, outturns=(), is_replaced=row.is_replaced and asset == row.asset)
 
 
@@ -143,32 +143,32 @@ class RepriceRepoRule:
     def must_sign(self, books: Books, operation: RepriceRepo) -> Iterator[bytes]:
         yield from _sides(books, operation.repo)
 
-    def execute(self, books: Books, operation: RepriceRepo, place: BlockContext) -> None:
-        row, prices = _open_repo(books, place, operation.repo, operation.code)
+    def execute(self, books: Books, operation: RepriceRepo, block: BlockContext) -> None:
+        row, prices = _open_repo(books, block, operation.repo, operation.code)
         delivery = Delivery(operation.code)
         if operation.adjust is Adjusted.COLLATERAL:
             _change(
                 books,
-                place,
+                block,
                 delivery,
                 BusinessCause.REPO_REPRICING,
                 row,
-                _with_collateral(prices, place, row, row.asset),
+                _with_collateral(prices, block, row, row.asset),
             )
             return
         require(row.repo_kind is not RepoKind.PLEDGE, "a pledge lends no cash: adjust its collateral")
         cash = prices.worth_of(row)
         day = max(row.owed_day, prices.day) if row.is_running else row.owed_day
-        owed = row.amount_due(place, day) + cash - row.cash
+        owed = row.amount_due(block, day) + cash - row.cash
         require(min(cash, owed) > 0, f"{asset_text(row.asset)} is worth nothing")
         require_no_overflow(0, max(cash, owed))
         if cash > row.cash:
-            require_unordered_side(books, place, prices.terms, row.seller)
+            require_unordered_side(books, block, prices.terms, row.seller)
         if row.is_running:
             delivery.transfer(row.money, row.buyer, row.seller, cash - row.cash)
         after = replace(row.with_amount_owed(owed), cash=cash, owed_day=day)
-        require_no_overflow(0, after.amount_due(place, row.rate_day))  # The successor's row must hold it.
-        _change(books, place, delivery, BusinessCause.REPO_REPRICING, row, after)
+        require_no_overflow(0, after.amount_due(block, row.rate_day))  # The successor's row must hold it.
+        _change(books, block, delivery, BusinessCause.REPO_REPRICING, row, after)
 
 
 class SubstituteRepoRule:
@@ -186,21 +186,21 @@ class SubstituteRepoRule:
     def must_sign(self, books: Books, operation: SubstituteRepo) -> Iterator[bytes]:
         yield from _sides(books, operation.repo)
 
-    def execute(self, books: Books, operation: SubstituteRepo, place: BlockContext) -> None:
-        row, prices = _open_repo(books, place, operation.repo, operation.code)
-        after = _with_collateral(prices, place, row, operation.asset, operation.units)
-        permissions.require(books, place, row.seller, operation.code, asset=after.asset, amount=after.units)
-        check_repo(books, place, after, row)
-        if after.asset != row.asset and place.has(Gate.PRICES_HAVE_CURRENCIES):
-            Prices(books, place, prices.terms, is_new=True).of(after.asset)
+    def execute(self, books: Books, operation: SubstituteRepo, block: BlockContext) -> None:
+        row, prices = _open_repo(books, block, operation.repo, operation.code)
+        after = _with_collateral(prices, block, row, operation.asset, operation.units)
+        permissions.require(books, block, row.seller, operation.code, asset=after.asset, amount=after.units)
+        check_repo(books, block, after, row)
+        if after.asset != row.asset and block.has(Gate.PRICES_HAVE_CURRENCIES):
+            Prices(books, block, prices.terms, is_new=True).of(after.asset)
         if row.passes_title:  # Either side may owe more afterwards.
             for side in (row.seller, row.buyer):
-                require_unordered_side(books, place, prices.terms, side)
-        _change(books, place, Delivery(operation.code), BusinessCause.REPO_SUBSTITUTION, row, after)
+                require_unordered_side(books, block, prices.terms, side)
+        _change(books, block, Delivery(operation.code), BusinessCause.REPO_SUBSTITUTION, row, after)
         if not row.is_running:
             require_covered(prices, row.cash - prices.worth(after.asset, after.units), "collateral after its haircut")
             return
-        debtor, missing = shortfall(prices, current_repos(books, place, row.agreement))
+        debtor, missing = shortfall(prices, current_repos(books, block, row.agreement))
         if debtor == row.seller and missing > prices.terms.threshold:
             require_covered(prices, missing, "the substitution leaves a call open")
 
@@ -219,14 +219,14 @@ class ChangeRepoRateRule:
     def must_sign(self, books: Books, operation: ChangeRepoRate) -> Iterator[bytes]:
         yield from _sides(books, operation.repo)
 
-    def execute(self, books: Books, operation: ChangeRepoRate, place: BlockContext) -> None:
-        row, prices = _open_repo(books, place, operation.repo, operation.code)
-        day = require_day(calendar_under(books, row.agreement), place, operation.day)
+    def execute(self, books: Books, operation: ChangeRepoRate, block: BlockContext) -> None:
+        row, prices = _open_repo(books, block, operation.repo, operation.code)
+        day = require_day(calendar_under(books, row.agreement), block, operation.day)
         require(row.start_day <= day < (row.end_day or day + 1), "the day is not within the term")
         require(not row.roll_to, "a roll is agreed: change the rate of the new repo")
-        require_unordered_side(books, place, prices.terms, row.seller)
-        require_no_overflow(0, row.amount_due(place, day))  # The successor's row must hold it.
-        put_repo(books, place, replace(row, rate_day=day, next_rate=operation.rate))
+        require_unordered_side(books, block, prices.terms, row.seller)
+        require_no_overflow(0, row.amount_due(block, day))  # The successor's row must hold it.
+        put_repo(books, block, replace(row, rate_day=day, next_rate=operation.rate))
 
 
 class RollRepoRule:
@@ -243,14 +243,14 @@ class RollRepoRule:
     def must_sign(self, books: Books, operation: RollRepo) -> Iterator[bytes]:
         yield from _sides(books, operation.repo)
 
-    def execute(self, books: Books, operation: RollRepo, place: BlockContext) -> None:
-        row, prices = _open_repo(books, place, operation.repo, operation.code)
-        day = require_day(calendar_under(books, row.agreement), place, operation.end_day)
+    def execute(self, books: Books, operation: RollRepo, block: BlockContext) -> None:
+        row, prices = _open_repo(books, block, operation.repo, operation.code)
+        day = require_day(calendar_under(books, row.agreement), block, operation.end_day)
         require(0 < row.end_day < day, "the new end is not after the old one")
         require(not row.rate_day, "a change of rate is agreed: roll the new repo")
-        require_unordered_side(books, place, prices.terms, row.seller)
-        check_repo(books, place, row, row)
-        put_repo(books, place, replace(row, roll_to=day, delay=ON_TIME))
+        require_unordered_side(books, block, prices.terms, row.seller)
+        check_repo(books, block, row, row)
+        put_repo(books, block, replace(row, roll_to=day, delay=ON_TIME))
 
 
 class EndRepoRule:
@@ -268,8 +268,8 @@ class EndRepoRule:
     def must_sign(self, books: Books, operation: EndRepo) -> Iterator[bytes]:
         yield from (operation.by,) if operation.by else _sides(books, operation.repo)
 
-    def execute(self, books: Books, operation: EndRepo, place: BlockContext) -> None:
-        row, prices = _open_repo(books, place, operation.repo, operation.code, operation.by)
+    def execute(self, books: Books, operation: EndRepo, block: BlockContext) -> None:
+        row, prices = _open_repo(books, block, operation.repo, operation.code, operation.by)
         calendar = calendar_under(books, row.agreement)
         if operation.by not in (b"", row.buyer) and (operation.release or operation.by != row.seller):
             raise Refused(Reason.NOT_PERMITTED, "a side gives notice, and the buyer releases")
@@ -277,17 +277,17 @@ class EndRepoRule:
         if operation.release:
             require(row.repo_kind is RepoKind.PLEDGE, "only a plain pledge is released")
             ended = replace(row, status=RepoStatus.ENDED, end_day=prices.day, delay=ON_TIME)
-            _change(books, place, Delivery(operation.code), BusinessCause.REPO_CLOSING, row, ended)
+            _change(books, block, Delivery(operation.code), BusinessCause.REPO_CLOSING, row, ended)
             return
         if operation.by:
             require(not row.end_day, "a repo with an end day is ended early by both sides")
             day = calendar.business_day_from(max(prices.day, row.start_day) + 1)
         else:
-            day = require_day(calendar, place, operation.day)
+            day = require_day(calendar, block, operation.day)
             require(day <= (row.end_day or day), "the day is after the end: roll the repo")
         if not row.is_running and day <= max(row.start_day, prices.day):
             row = replace(row, status=RepoStatus.CANCELLED)
-        put_repo(books, place, replace(row, end_day=day, roll_to=0, rate_day=row.rate_day if row.rate_day < day else 0))
+        put_repo(books, block, replace(row, end_day=day, roll_to=0, rate_day=row.rate_day if row.rate_day < day else 0))
 
 
 class DeliverRepoPartRule:
@@ -305,9 +305,9 @@ class DeliverRepoPartRule:
     def must_sign(self, books: Books, operation: DeliverRepoPart) -> Iterator[bytes]:
         yield from _sides(books, operation.repo)
 
-    def execute(self, books: Books, operation: DeliverRepoPart, place: BlockContext) -> None:
-        row, prices = _open_repo(books, place, operation.repo, operation.code)
-        units, today = operation.units, require_day(calendar_under(books, row.agreement), place, prices.day)
+    def execute(self, books: Books, operation: DeliverRepoPart, block: BlockContext) -> None:
+        row, prices = _open_repo(books, block, operation.repo, operation.code)
+        units, today = operation.units, require_day(calendar_under(books, row.agreement), block, prices.day)
         is_renewed = row.is_running and (row.rate_day or row.roll_to)
         require(0 < row.due_day <= today and not is_renewed, "no delivery is due")
         require(operation.asset == row.asset, f"the collateral is {asset_text(row.asset)}")
@@ -326,9 +326,9 @@ class DeliverRepoPartRule:
             outturns=others,
         )
         delivery = Delivery(operation.code)
-        for after in (*step(place, part, today, delivery), rest):
-            put_repo(books, place, after)
-        delivery.make(books, place)
+        for after in (*step(block, part, today, delivery), rest):
+            put_repo(books, block, after)
+        delivery.make(books, block)
 
 
 class PairOffReposRule:
@@ -344,15 +344,15 @@ class PairOffReposRule:
     def must_sign(self, books: Books, operation: PairOffRepos) -> Iterator[bytes]:
         yield from _sides(books, operation.repo)
 
-    def execute(self, books: Books, operation: PairOffRepos, place: BlockContext) -> None:
-        one, prices = _open_repo(books, place, operation.repo, operation.code)
-        other, _ = _open_repo(books, place, operation.against, operation.code)
+    def execute(self, books: Books, operation: PairOffRepos, block: BlockContext) -> None:
+        one, prices = _open_repo(books, block, operation.repo, operation.code)
+        other, _ = _open_repo(books, block, operation.against, operation.code)
         require(one.id != other.id and one.agreement == other.agreement, "a pair is two repos under one agreement")
         require(one.asset == other.asset, "their securities differ")
         is_same_day = max(one.due_day, prices.day) == max(other.due_day, prices.day)
         require(one.due_day and other.due_day and is_same_day, "they are not due on the same day")
         for row, partner in ((one, other), (other, one)):
-            put_repo(books, place, replace(row, paired_with=partner.id, package=one.package, delay=ON_TIME))
+            put_repo(books, block, replace(row, paired_with=partner.id, package=one.package, delay=ON_TIME))
 
 
 def _require_stated(row: RepoRow, stated: NovatedTerms) -> None:
@@ -377,9 +377,9 @@ class NovateRepoRule:
         yield from _sides(books, operation.repo)
         yield operation.ccp
 
-    def execute(self, books: Books, operation: NovateRepo, place: BlockContext) -> None:
-        row, _ = _open_repo(books, place, operation.repo, operation.code)
-        permissions.require(books, place, operation.ccp, operation.code, asset=row.asset, amount=row.units)
+    def execute(self, books: Books, operation: NovateRepo, block: BlockContext) -> None:
+        row, _ = _open_repo(books, block, operation.repo, operation.code)
+        permissions.require(books, block, operation.ccp, operation.code, asset=row.asset, amount=row.units)
         require(row.passes_title, "pledged collateral cannot be passed on")
         require(operation.ccp not in (row.seller, row.buyer), "the central counterparty is a side of the repo")
         if row.is_amended and not operation.terms:
@@ -387,7 +387,7 @@ class NovateRepoRule:
         for stated in operation.terms:
             _require_stated(row, stated)
         first, second = unused_id(books, row.id, b"seller"), unused_id(books, row.id, b"buyer")
-        put_repo(books, place, replace(row, status=RepoStatus.REPLACED, successors=(first, second)))
+        put_repo(books, block, replace(row, status=RepoStatus.REPLACED, successors=(first, second)))
         for half in (
             replace(row, id=first, buyer=operation.ccp, paired_with=second, delay=ON_TIME),
             replace(row, id=second, seller=operation.ccp, paired_with=first, delay=ON_TIME),
@@ -396,14 +396,14 @@ class NovateRepoRule:
             terms, received = agreement.terms, {each.asset for each in agreement.received}
             for asset in half.collateral:
                 if asset not in received and (asset == half.asset or asset != terms.money):
-                    require_eligible(books, place, terms, half.seller, asset, 0)
-                elif place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):  # No guard checks an outturn when it is delivered.
+                    require_eligible(books, block, terms, half.seller, asset, 0)
+                elif block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):  # No guard checks an outturn when it is delivered.
                     require_unrestricted(books, asset, "collateral")
-                    holders.judge(books, place, asset, holder_of(books, operation.ccp), 0, holder_of(books, row.seller))
+                    holders.judge(books, block, asset, holder_of(books, operation.ccp), 0, holder_of(books, row.seller))
             for side in (half.seller, half.buyer):
-                require_unordered_side(books, place, terms, side)
-            check_repo(books, place, half, half if half.is_running else None)
-            put_repo(books, place, half)
+                require_unordered_side(books, block, terms, side)
+            check_repo(books, block, half, half if half.is_running else None)
+            put_repo(books, block, half)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

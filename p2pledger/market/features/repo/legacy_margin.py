@@ -15,22 +15,22 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
 
-def replace_call(books: Books, place: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
+def replace_call(books: Books, block: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
     terms, covered = row.terms, replace(row.with_call(ON_TIME, 0), untold="")
     try:
-        debtor, missing = shortfall(Prices(books, place, terms), repos)
+        debtor, missing = shortfall(Prices(books, block, terms), repos)
     except Refused as refusal:
         return replace(row, untold=refusal.rule)
     if missing <= terms.threshold:
         return covered
-    is_excused = place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) and is_blocked(books, terms.money)
-    call = delayed(books, place, terms.id, ON_TIME if is_excused else row.call, Delay(short=(debtor,)))
+    is_excused = block.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) and is_blocked(books, terms.money)
+    call = delayed(books, block, terms.id, ON_TIME if is_excused else row.call, Delay(short=(debtor,)))
     if call.is_overdue:
         delivery = Delivery()
         delivery.pledge(terms.money, debtor, terms.id, missing)
-        failure = delivery.attempt(books, place)
+        failure = delivery.attempt(books, block)
         if failure is None:
             return covered
         if not failure.short:  # The money is blocked for everybody: the grace period begins again.
-            call = delayed(books, place, terms.id, ON_TIME, call)
+            call = delayed(books, block, terms.id, ON_TIME, call)
     return covered.with_call(call, missing)

@@ -64,70 +64,70 @@ _COST: Final = 8
 _WHILE_CLOSED_MS: Final = 60_000
 
 
-def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
+def settle_repo(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: runs the next step of a repo, and of its paired repo."""
     row = require_repo(books, reference)
     calendar = calendar_under(books, row.agreement)
-    today = calendar.day_of(place.time_ms)
-    row = _after_outage(books, place, calendar, row)
+    today = calendar.day_of(block.time_ms)
+    row = _after_outage(books, block, calendar, row)
     day = calendar.business_day_from(today)
-    partners = [_after_outage(books, place, calendar, each) for each in _partner(books, row, day)]
-    group, cost = _after_backlog(books, place, calendar, [row, *partners], day)
+    partners = [_after_outage(books, block, calendar, each) for each in _partner(books, row, day)]
+    group, cost = _after_backlog(books, block, calendar, [row, *partners], day)
     if today < row.due_day or today != day:
-        put_repo(books, place, group[0], calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
+        put_repo(books, block, group[0], calendar.next_settlement_ms(row.due_day, block.time_ms + 1))
         return cost + _COST
-    if is_held_back(books, place, group) or any(_starts_after_closure(books, place, calendar, x) for x in group):
-        put_repo(books, place, group[0], place.time_ms + _WHILE_CLOSED_MS)
+    if is_held_back(books, block, group) or any(_starts_after_closure(books, block, calendar, x) for x in group):
+        put_repo(books, block, group[0], block.time_ms + _WHILE_CLOSED_MS)
         return cost + _COST
     for each in group:
-        if _starts_after_maturity(books, place, each):
-            put_repo(books, place, replace(each, status=RepoStatus.CANCELLED))
+        if _starts_after_maturity(books, block, each):
+            put_repo(books, block, replace(each, status=RepoStatus.CANCELLED))
             if each.id == row.id:
                 return cost + _COST
             group = group[:1]
-    group = [with_late_days(each, today) for each in caught_up(books, place, group)]
-    cost, failure = cost + _COST * len(group), _attempt(books, place, group, today)
+    group = [with_late_days(each, today) for each in caught_up(books, block, group)]
+    cost, failure = cost + _COST * len(group), _attempt(books, block, group, today)
     if failure and group[-1].agreement != row.agreement:
         group = group[:1]
-        failure = _attempt(books, place, group, today)
-    if failure and failure.short and len(group) == 1 and place.has(Gate.PAYMENTS_SETTLE_JOINTLY):
-        first = _due_step(books, place, group[0], today)
-        settled, joint_cost = settle_steps(books, place, first, partial(_funding, books, place))
+        failure = _attempt(books, block, group, today)
+    if failure and failure.short and len(group) == 1 and block.has(Gate.PAYMENTS_SETTLE_JOINTLY):
+        first = _due_step(books, block, group[0], today)
+        settled, joint_cost = settle_steps(books, block, first, partial(_funding, books, block))
         cost += 2 * joint_cost  # A repo's step costs twice a contract's.
         if settled:
-            failure = None if row.id in settled else _attempt(books, place, group, today)
+            failure = None if row.id in settled else _attempt(books, block, group, today)
     if failure:
-        _postpone(books, place, calendar, group, failure)
+        _postpone(books, block, calendar, group, failure)
     return cost
 
 
-def _funding(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
-    yield from late_contracts(books, place, account, asset)
+def _funding(books: Books, block: BlockContext, account: bytes, asset: bytes) -> Candidates:
+    yield from late_contracts(books, block, account, asset)
     for key, _ in list(islice(books.rows(ShortRepo, ShortRepo.prefix(account)), MAX_STEPS)):
         row = require_repo(books, key[33:65])
         if row.delay.short and asset in (row.money, *row.collateral):
-            yield row.id, partial(_late_step, books, place, row)
+            yield row.id, partial(_late_step, books, block, row)
 
 
-def _late_step(books: Books, place: BlockContext, row: RepoRow) -> DueStep | None:
+def _late_step(books: Books, block: BlockContext, row: RepoRow) -> DueStep | None:
     """Return the step of another late repo, unless its own task would do more than retry it."""
     calendar = calendar_under(books, row.agreement)
-    today, assets = calendar.day_of(place.time_ms), [row.money, *row.collateral]
+    today, assets = calendar.day_of(block.time_ms), [row.money, *row.collateral]
     if not 0 < row.due_day <= today <= calendar.day_of(row.next_ms) or not calendar.is_business_day(today):
         return None
     if books.row(Due, due_key(row.next_ms, DueKind.REPO, row.id)) is None or _partner(books, row, today):
         return None
     if closed_before(books, assets, U64_MAX) or any(is_blocked(books, x) or has_matured(books, x) for x in assets):
         return None
-    if is_held_back(books, place, [row]) or _starts_after_maturity(books, place, row):
+    if is_held_back(books, block, [row]) or _starts_after_maturity(books, block, row):
         return None
-    return _due_step(books, place, row, today)
+    return _due_step(books, block, row, today)
 
 
-def _due_step(books: Books, place: BlockContext, row: RepoRow, today: int) -> DueStep:
+def _due_step(books: Books, block: BlockContext, row: RepoRow, today: int) -> DueStep:
     def record(delivery: Delivery) -> None:
-        [current] = caught_up(books, place, [row])
-        _record_steps(books, place, [with_late_days(current, today)], today, delivery)
+        [current] = caught_up(books, block, [row])
+        _record_steps(books, block, [with_late_days(current, today)], today, delivery)
 
     mark = books.savepoint()
     record(delivery := Delivery())
@@ -136,19 +136,19 @@ def _due_step(books: Books, place: BlockContext, row: RepoRow, today: int) -> Du
     return DueStep(row.id, movements, lambda: record(Delivery()))
 
 
-def _starts_after_closure(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> bool:
+def _starts_after_closure(books: Books, block: BlockContext, calendar: CalendarRow, row: RepoRow) -> bool:
     """Return whether the collateral's register is closed for a record date before the start date.
 
     A start at midnight is due at the very moment of the closure, so the agenda does not postpone it.
     """
-    if row.is_running or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if row.is_running or not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return False
     return bool(closed_before(books, row.collateral, calendar.time_ms(row.start_day, 0) + 1))
 
 
-def _starts_after_maturity(books: Books, place: BlockContext, row: RepoRow) -> bool:
+def _starts_after_maturity(books: Books, block: BlockContext, row: RepoRow) -> bool:
     """Return whether the collateral was redeemed before the agreed start, whether or not it has been paid yet."""
-    if row.is_running or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if row.is_running or not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return False
     for asset, actions in actions_on(books, [row]).items():
         days = [each.terms.record_day for each in actions if each.terms.kind is ActionKind.REDEMPTION]
@@ -157,19 +157,19 @@ def _starts_after_maturity(books: Books, place: BlockContext, row: RepoRow) -> b
     return False
 
 
-def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
+def _after_outage(books: Books, block: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
     """Return the repo with an outage excluded: a late side's deadline and interest do not run during it.
 
     An end date that has been closed moves.
     """
-    if outage_ms(books, place, row.next_ms) and row.delay.short == (row.seller,):
-        row = _skipping(row, calendar.day_of(place.time_ms) - calendar.day_of(row.next_ms))
-    row = with_closed_days(place, calendar, row, calendar.day_of(place.time_ms))
-    return replace(row, delay=row.delay.after_outage(books, place, row.next_ms))
+    if outage_ms(books, block, row.next_ms) and row.delay.short == (row.seller,):
+        row = _skipping(row, calendar.day_of(block.time_ms) - calendar.day_of(row.next_ms))
+    row = with_closed_days(block, calendar, row, calendar.day_of(block.time_ms))
+    return replace(row, delay=row.delay.after_outage(books, block, row.next_ms))
 
 
 def _after_backlog(
-    books: Books, place: BlockContext, calendar: CalendarRow, group: list[RepoRow], day: int
+    books: Books, block: BlockContext, calendar: CalendarRow, group: list[RepoRow], day: int
 ) -> tuple[list[RepoRow], int]:
     """Return these repos without interest for the days that a backlog cost a late seller, and the cost of checking
     that.
@@ -177,20 +177,20 @@ def _after_backlog(
     This applies if the backlog delayed the task past midnight, and a trial shows that the seller could settle now. No
     interest accrues from the task's day up to ``day``, the first day on which the repo can settle.
     """
-    if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+    if not block.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return group, 0
     excused = [
         _skipping(row, day - calendar.day_of(row.next_ms))
         if row.delay.short == (row.seller,)
-        and calendar.day_of(row.next_ms) < calendar.day_of(place.time_ms)
-        and not outage_ms(books, place, row.next_ms)
+        and calendar.day_of(row.next_ms) < calendar.day_of(block.time_ms)
+        and not outage_ms(books, block, row.next_ms)
         else row
         for row in group
     ]
     if excused == group:
         return group, 0
     mark = books.savepoint()
-    failure = _attempt(books, place, [with_late_days(each, day) for each in caught_up(books, place, excused)], day)
+    failure = _attempt(books, block, [with_late_days(each, day) for each in caught_up(books, block, excused)], day)
     books.roll_back_to(mark)
     short = failure.short if failure else ()
     return [old if old.seller in short else new for old, new in zip(group, excused, strict=True)], _COST * len(group)
@@ -203,12 +203,12 @@ def _skipping(row: RepoRow, days: int) -> RepoRow:
     return replace(row, end_day=row.end_day + days, owed_day=row.owed_day + days)
 
 
-def with_closed_days(place: BlockContext, calendar: CalendarRow, row: RepoRow, today: int) -> RepoRow:
+def with_closed_days(block: BlockContext, calendar: CalendarRow, row: RepoRow, today: int) -> RepoRow:
     """Return the repo with its end on the next business day, if its end date has come and has been closed.
 
     The seller keeps the money meanwhile, and so owes the interest.
     """
-    if place.has(Gate.CLOSE_OUT_VALUES) and row.is_running and 0 < row.end_day <= today and not row.delay.why:
+    if block.has(Gate.CLOSE_OUT_VALUES) and row.is_running and 0 < row.end_day <= today and not row.delay.why:
         return replace(row, end_day=calendar.business_day_from(row.end_day))
     return row
 
@@ -230,13 +230,13 @@ def _partner(books: Books, row: RepoRow, today: int) -> list[RepoRow]:
     return [other] if other.paired_with == row.id and 0 < other.due_day <= today and not changes_rate else []
 
 
-def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery, successor: bytes = b"") -> list[RepoRow]:
+def step(block: BlockContext, row: RepoRow, today: int, delivery: Delivery, successor: bytes = b"") -> list[RepoRow]:
     """Return the repos that result from a repo's next step, and add the required movements to the delivery.
 
     ``successor`` is its identifier after a roll or a change of rate; by default the derived one.
     """
     successor = successor or derived_id(row.id, b"next")
-    row, repaid = replace(row, delay=ON_TIME, noted_ms=place.time_ms), 0
+    row, repaid = replace(row, delay=ON_TIME, noted_ms=block.time_ms), 0
     if not row.is_running and 0 < row.end_day < today:
         after = [replace(row, status=RepoStatus.CANCELLED)]
     elif not row.is_running:
@@ -245,15 +245,15 @@ def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery, succ
     elif row.rate_day:
         day = max(row.rate_day, row.owed_day)
         after = _renewed(
-            successor, row, day, replace(row.with_amount_owed(row.amount_due(place, day)), rate=row.next_rate)
+            successor, row, day, replace(row.with_amount_owed(row.amount_due(block, day)), rate=row.next_rate)
         )
     elif row.roll_to:
         after = _renewed(
             successor, row, row.end_day, replace(row.with_amount_owed(row.cash), end_day=max(row.roll_to, row.end_day))
         )
-        repaid = row.amount_due(place, today) - row.cash
+        repaid = row.amount_due(block, today) - row.cash
     else:
-        after, repaid = [replace(row, status=RepoStatus.ENDED)], row.amount_due(place, today)
+        after, repaid = [replace(row, status=RepoStatus.ENDED)], row.amount_due(block, today)
     cause = BusinessCause.REPO_INTEREST if after[1:] else BusinessCause.REPO_CLOSING
     delivery.change(cause if row.is_running else BusinessCause.REPO_OPENING, row, *after)
     delivery.transfer(row.money, row.seller, row.buyer, repaid)
@@ -277,10 +277,10 @@ def release_idle_margin(books: Books, agreement: bytes, delivery: Delivery) -> b
     return True
 
 
-def _record_steps(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int, delivery: Delivery) -> None:
+def _record_steps(books: Books, block: BlockContext, group: Sequence[RepoRow], today: int, delivery: Delivery) -> None:
     for row in group:
-        for after in step(place, row, today, delivery, unused_id(books, row.id, b"next")):
-            put_repo(books, place, since_agreed_start(books, place, row, after))
+        for after in step(block, row, today, delivery, unused_id(books, row.id, b"next")):
+            put_repo(books, block, since_agreed_start(books, block, row, after))
     for row in group:
         _hand_on_partner(books, require_repo(books, row.id))
     # Margin comes back with the last repurchase, so nobody needs that money twice.
@@ -288,10 +288,10 @@ def _record_steps(books: Books, place: BlockContext, group: Sequence[RepoRow], t
         release_idle_margin(books, agreement, delivery)
 
 
-def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
+def _attempt(books: Books, block: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
     mark, delivery = books.savepoint(), Delivery()
-    _record_steps(books, place, group, today, delivery)
-    failure = delivery.attempt(books, place)
+    _record_steps(books, block, group, today, delivery)
+    failure = delivery.attempt(books, block)
     if failure:
         books.roll_back_to(mark)
     return failure
@@ -308,23 +308,23 @@ def _hand_on_partner(books: Books, row: RepoRow) -> None:
 
 
 def _postpone(
-    books: Books, place: BlockContext, calendar: CalendarRow, group: Sequence[RepoRow], failure: Delay
+    books: Books, block: BlockContext, calendar: CalendarRow, group: Sequence[RepoRow], failure: Delay
 ) -> None:
-    if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+    if block.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         # A seller that becomes the only obstacle owes interest from today, and none for the delay so far.
-        today = calendar.day_of(place.time_ms)
+        today = calendar.day_of(block.time_ms)
         group = [
             _skipping(replace(row, owed_day=min(row.owed_day, row.end_day)), today - row.end_day)
             if row.is_running and not row.rate_day and failure.short == (row.seller,) != row.delay.short
             else row
             for row in group
         ]
-    rows = [replace(row, delay=delayed(books, place, row.agreement, row.delay, failure)) for row in group]
+    rows = [replace(row, delay=delayed(books, block, row.agreement, row.delay, failure)) for row in group]
     lapsed = [row.id for row in rows if row.delay.is_overdue and not row.is_running]
     for row in rows:
         if row.id in lapsed:
-            put_repo(books, place, replace(row, status=RepoStatus.CANCELLED))
+            put_repo(books, block, replace(row, status=RepoStatus.CANCELLED))
         elif lapsed:  # Without its partner it moves other amounts, for which nobody has been late yet.
-            put_repo(books, place, replace(row, delay=ON_TIME))
+            put_repo(books, block, replace(row, delay=ON_TIME))
         else:
-            put_repo(books, place, row, retry_ms(calendar, place, row.delay))
+            put_repo(books, block, row, retry_ms(calendar, block, row.delay))

@@ -47,41 +47,41 @@ _COST: Final = 4
 """The base cost of a valuation in settled legs. Each repo, debt and corporate action that it reads adds one."""
 
 
-def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
+def value_agreement(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: records income, and makes, renews or drops the margin call."""
     row, delivery = require_agreement(books, reference), Delivery()
     if row.net_payer or release_idle_margin(books, reference, delivery):
-        delivery.make(books, place)
+        delivery.make(books, block)
         put_agreement(books, row if row.net_payer else replace(row.with_call(ON_TIME, 0), untold=""), 0)
         return _COST
-    row = row.after_outage(books, place)
-    repos, calendar = current_repos(books, place, reference), calendar_under(books, reference)
-    today = calendar.day_of(place.time_ms)
-    if calendar.is_business_day(today) and (row.called or place.time_ms >= calendar.settlement_ms(today)):
-        update = _update_calls if place.has(Gate.MARGIN_CALLS) else replace_call
-        row = update(books, place, row, repos)
+    row = row.after_outage(books, block)
+    repos, calendar = current_repos(books, block, reference), calendar_under(books, reference)
+    today = calendar.day_of(block.time_ms)
+    if calendar.is_business_day(today) and (row.called or block.time_ms >= calendar.settlement_ms(today)):
+        update = _update_calls if block.has(Gate.MARGIN_CALLS) else replace_call
+        row = update(books, block, row, repos)
     # It wakes on closed days too: the issuer of the collateral may pay by another calendar.
     actions = [action for listed in actions_on(books, repos).values() for action in listed]
     times = [calendar.settlement_ms(today), calendar.settlement_ms(today + 1), *(each.record_ms for each in actions)]
     if row.called or row.untold:
-        times += [retry_ms(calendar, place, row.call), *(call.deadline_ms for call in row.calls)]
-    if row.untold and place.has(Gate.MARGIN_CALLS):  # A price is awaited hourly, also after a default.
-        times.append(retry_ms(calendar, place, ON_TIME))
-    put_agreement(books, row, min((each for each in times if each > place.time_ms), default=place.time_ms + RETRY_MS))
+        times += [retry_ms(calendar, block, row.call), *(call.deadline_ms for call in row.calls)]
+    if row.untold and block.has(Gate.MARGIN_CALLS):  # A price is awaited hourly, also after a default.
+        times.append(retry_ms(calendar, block, ON_TIME))
+    put_agreement(books, row, min((each for each in times if each > block.time_ms), default=block.time_ms + RETRY_MS))
     return _COST + len(repos) + len(actions) + len(debts_under(books, reference))
 
 
-def _update_calls(books: Books, place: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
-    terms, prices = row.terms, Prices(books, place, row.terms)
+def _update_calls(books: Books, block: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
+    terms, prices = row.terms, Prices(books, block, row.terms)
     debtor, missing = margin_needed(prices, row, repos)
-    calendar, now_ms = calendar_under(books, terms.id), place.time_ms
+    calendar, now_ms = calendar_under(books, terms.id), block.time_ms
     deadline_ms = deadline_on(calendar, calendar.business_days_after(prices.day, terms.grace_days), now_ms)
     calls = revalue_calls(row.open_calls, debtor, missing, terms.threshold + 1, deadline_ms, now_ms)
     is_excused = is_blocked(books, terms.money)
     if (overdue := overdue_total(calls)) and not is_excused:
         delivery = Delivery()
         delivery.pledge(terms.money, debtor, terms.id, overdue)
-        if (failure := delivery.attempt(books, place)) is None:
+        if (failure := delivery.attempt(books, block)) is None:
             calls = credit_pledge(calls, debtor, overdue)
         else:
             is_excused = not failure.short

@@ -82,9 +82,9 @@ class AgreeRepoTermsRule:
         yield operation.by
         yield operation.other
 
-    def execute(self, books: Books, operation: AgreeRepoTerms, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: AgreeRepoTerms, block: BlockContext) -> None:
         for account in (operation.by, operation.other):
-            permissions.require(books, place, account, operation.code)
+            permissions.require(books, block, account, operation.code)
             books.put(AgreementOf, AgreementOf.key(account, operation.id), AgreementOf())
         _require_sound(books, operation)
         before = books.row(AgreementRow, AgreementRow.key(operation.id)) or AgreementRow(operation)
@@ -95,15 +95,15 @@ class AgreeRepoTermsRule:
         for asset in in_use:
             require_asset(books, asset)  # It may be converting.
             require(asset not in dropped, f"{asset_text(asset)} is in use as collateral")
-        require_unordered(books, place, pledges)
+        require_unordered(books, block, pledges)
         unlisted = {*in_use} - {each.asset for each in operation.eligible}
         if not repos:
-            before = replace(before, needs_currency=place.has(Gate.PRICES_HAVE_CURRENCIES))
+            before = replace(before, needs_currency=block.has(Gate.PRICES_HAVE_CURRENCIES))
         before = replace(before, received=tuple([each for each in before.received if each.asset in unlisted]))
         put_agreement(
             books,
             replace(before, terms=operation, net_payer=b"", net_sum=0, excess=before.excess if before.called else b""),
-            place.time_ms,
+            block.time_ms,
         )
 
 
@@ -141,27 +141,27 @@ class OpenRepoRule:
         yield operation.seller
         yield operation.buyer
 
-    def execute(self, books: Books, operation: OpenRepo, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: OpenRepo, block: BlockContext) -> None:
         seller, buyer, asset, units = operation.seller, operation.buyer, operation.asset, operation.units
         terms = require_in_force(books, agreement_id(seller, buyer, operation.money)).terms
         require_unused(books, operation.id)
         require_amount(units)
-        require_eligible(books, place, terms, seller, asset, units)
+        require_eligible(books, block, terms, seller, asset, units)
         if operation.kind is RepoKind.TITLE_TRANSFER:
             require(operation.income is IncomeTo.SELLER, "under a transfer of title the income goes to the seller")
-        calendar, prices = require_calendar(books, terms.calendar), Prices(books, place, terms, is_new=True)
-        start_day = require_day(calendar, place, operation.start_day)
+        calendar, prices = require_calendar(books, terms.calendar), Prices(books, block, terms, is_new=True)
+        start_day = require_day(calendar, block, operation.start_day)
         if operation.end_day:
-            require(require_day(calendar, place, operation.end_day) > start_day, "the end is not after the start")
+            require(require_day(calendar, block, operation.end_day) > start_day, "the end is not after the start")
         cash = operation.cash or prices.worth(asset, units)
         require_amount(cash)
         require_no_overflow(0, cash)
         require_covered(prices, cash - prices.worth(asset, units), "collateral after its haircut")
-        permissions.require(books, place, seller, operation.code, asset=asset, amount=units)
-        permissions.require(books, place, buyer, operation.code, asset=terms.money, amount=cash)
-        require_unordered_side(books, place, terms, seller)
+        permissions.require(books, block, seller, operation.code, asset=asset, amount=units)
+        permissions.require(books, block, buyer, operation.code, asset=terms.money, amount=cash)
+        require_unordered_side(books, block, terms, seller)
         if operation.kind is RepoKind.TITLE_TRANSFER:  # The buyer owes the securities.
-            require_unordered_side(books, place, terms, buyer)
+            require_unordered_side(books, block, terms, buyer)
         piece = operation.largest_piece or units
         require(units <= piece * _MOST_PIECES, f"more than {_MOST_PIECES} pieces")
         for number, first in enumerate(range(0, units, piece)):
@@ -172,11 +172,11 @@ class OpenRepoRule:
                 identifier, operation.kind, seller, buyer, asset, last - first, terms.money, share, operation.rate,
                 terms.year_days, start_day, operation.end_day, operation.income,
                 owed=share, owed_day=start_day, package=operation.id, pledged_under=identifier,
-                noted_ms=place.time_ms if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else 0,
+                noted_ms=block.time_ms if block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else 0,
             )  # fmt: skip
             if not number:
-                check_repo(books, place, replace(row, units=units, cash=cash))
-            put_repo(books, place, row)
+                check_repo(books, block, replace(row, units=units, cash=cash))
+            put_repo(books, block, row)
 
 
 class MoveRepoMarginRule:
@@ -195,27 +195,27 @@ class MoveRepoMarginRule:
     def must_sign(self, books: Books, operation: MoveRepoMargin) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: MoveRepoMargin, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: MoveRepoMargin, block: BlockContext) -> None:
         account, asset, amount = operation.by, operation.asset, operation.amount
         row = require_in_force(books, agreement_id(account, operation.other, operation.money))
-        terms, prices, delivery = row.terms, Prices(books, place, row.terms), Delivery(operation.code)
-        permissions.require(books, place, account, operation.code, asset=asset, amount=amount)
+        terms, prices, delivery = row.terms, Prices(books, block, row.terms), Delivery(operation.code)
+        permissions.require(books, block, account, operation.code, asset=asset, amount=amount)
         require_amount(amount)
         if not operation.withdraw:
             require(row.open_count or debts_under(books, terms.id), "nothing is open under the agreement")
             if asset != terms.money:
-                require_eligible(books, place, terms, account, asset, amount)
+                require_eligible(books, block, terms, account, asset, amount)
         delivery.pledge(asset, account, terms.id, -amount if operation.withdraw else amount)
-        delivery.make(books, place)
-        due_ms = revaluation_ms(books, place, row)
+        delivery.make(books, block)
+        due_ms = revaluation_ms(books, block, row)
         if operation.withdraw:
-            repos = current_repos(books, place, terms.id)
+            repos = current_repos(books, block, terms.id)
             debtor, missing = shortfall(prices, repos)
             for bought in (each for each in repos if each.is_running and each.passes_title and each.buyer == account):
                 prices.worth_of(bought)  # A buyer's debt of securities must not count as nothing.
             require_covered(prices, missing if debtor == account else 0, "the margin is needed")
-        elif place.has(Gate.MARGIN_CALLS):
-            row = row.after_outage(books, place)
+        elif block.has(Gate.MARGIN_CALLS):
+            row = row.after_outage(books, block)
             row = row.with_calls(credit_pledge(row.open_calls, account, prices.worth(asset, amount)))
         elif prices.worth(asset, amount) >= row.total and account in row.call.short:
             # The call was met as it stood. If the price has fallen since, that is a new call with its own deadline.

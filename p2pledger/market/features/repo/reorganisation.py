@@ -38,53 +38,53 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 
-def _accept_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: AgreementRow) -> None:
+def _accept_outturns(books: Books, block: BlockContext, change: Change, key: bytes, row: AgreementRow) -> None:
     """Make the outturns count before any margin converts, so that no valuation misses them."""
     received = with_outturns(books, change, row.terms.money, row.terms.eligible, row.received)
     books.put(AgreementRow, key, replace(row, received=received))
 
 
-def _follow_repos(books: Books, place: BlockContext, change: Change, key: bytes, row: RepoRow) -> None:
+def _follow_repos(books: Books, block: BlockContext, change: Change, key: bytes, row: RepoRow) -> None:
     """Convert all repos of an agreement at once, because several may share a spot."""
     if not row.is_open or change.asset not in row.collateral:
         return
     repos = repos_under(books, row.agreement)
-    concerned = caught_up(books, place, [each for each in repos if change.asset in each.collateral])
+    concerned = caught_up(books, block, [each for each in repos if change.asset in each.collateral])
     spots: defaultdict[tuple[bytes, bytes], list[RepoRow]] = defaultdict(list)
     converted = []
     for each in (*concerned, *(each for each in repos if change.asset not in each.collateral)):
         if each.is_running and not each.passes_title:
             spots[each.seller, each.pledged_under].append(each)
         elif change.asset in each.collateral:
-            converted.append(_equivalent(books, place, change, each))
+            converted.append(_equivalent(books, block, change, each))
     for pledges in spots.values():
         converted += _pledged(books, change, pledges)
     before = {each.id: each for each in concerned}
-    converted = [_dated(books, place, before[each.id], each) for each in converted]
-    for each in caught_up(books, place, converted, change.asset):
+    converted = [_dated(books, block, before[each.id], each) for each in converted]
+    for each in caught_up(books, block, converted, change.asset):
         change.skip(books, RepoRow, RepoRow.key(each.id))
         if each.is_open:
             books.put(RepoRow, RepoRow.key(each.id), each)
             rescale_usage(books, each.id, change.asset, change.kept)
         else:
-            put_repo(books, place, each)
+            put_repo(books, block, each)
 
 
-def _dated(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
+def _dated(books: Books, block: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
     """Return a converted repo with ``noted_ms`` set, the time up to which its income has been processed.
 
     The outturns then earn the income of the record dates that waited for them, and of no earlier ones.
     """
-    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-        return replace(row, noted_ms=place.time_ms)
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return replace(row, noted_ms=block.time_ms)
     # Other collateral is caught up only as far as the old asset.
     assets = before.collateral if before.outturns else row.collateral
     is_replaced = before.is_replaced or row.asset != before.asset
-    return replace(row, noted_ms=recorded_until_ms(books, place, assets), is_replaced=is_replaced)
+    return replace(row, noted_ms=recorded_until_ms(books, block, assets), is_replaced=is_replaced)
 
 
 def _owed(
-    books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, agreement: bytes
+    books: Books, block: BlockContext, change: Change, units: int, creditor: bytes, agreement: bytes
 ) -> dict[bytes, int]:
     """Return the amounts that replace a debt of ``units`` after a reorganisation (``owed_for``).
 
@@ -92,12 +92,12 @@ def _owed(
     """
     terms = require_agreement(books, agreement).terms
     publishers = terms.publishers if terms.money[:12] == change.terms.money[:12] else ()
-    return owed_for(books, place, change, units, creditor, publishers)
+    return owed_for(books, block, change, units, creditor, publishers)
 
 
-def _has_limited_outturn(books: Books, place: BlockContext, change: Change) -> bool:
+def _has_limited_outturn(books: Books, block: BlockContext, change: Change) -> bool:
     """Return whether an outturn has holder rules or restrictions that a repo which has not started must not bypass."""
-    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return False
     rules = {asset: books.row(HolderRules, asset) for asset in change.others}
     if change.kept:
@@ -105,18 +105,18 @@ def _has_limited_outturn(books: Books, place: BlockContext, change: Change) -> b
     return any(each or is_restricted(books, asset) for asset, each in rules.items())
 
 
-def _equivalent(books: Books, place: BlockContext, change: Change, row: RepoRow) -> RepoRow:
+def _equivalent(books: Books, block: BlockContext, change: Change, row: RepoRow) -> RepoRow:
     old, others = row.collateral[change.asset], row.collateral | {change.asset: 0}
-    outturn = _owed(books, place, change, old, row.seller, row.agreement) if row.is_running else change.outturn(old)
+    outturn = _owed(books, block, change, old, row.seller, row.agreement) if row.is_running else change.outturn(old)
     fitting = {asset: min(units, U64_MAX - others.get(asset, 0)) for asset, units in outturn.items()}
     if not change.kept:  # Rights that wait for their price are no collateral.
         fitting.pop(change.asset, 0)
     after = row.exchanging(change.asset, fitting)
     if not row.is_running:
-        is_sound = after.units and fitting == outturn and not _has_limited_outturn(books, place, change)
+        is_sound = after.units and fitting == outturn and not _has_limited_outturn(books, block, change)
         return after if is_sound else replace(row, status=RepoStatus.CANCELLED)
     for asset, units in outturn.items():  # No account holds more, so the rest is owed at once.
-        owe(books, place, row.buyer, row.seller, asset, units - fitting.get(asset, 0), DebtCause.REPO, row.id)
+        owe(books, block, row.buyer, row.seller, asset, units - fitting.get(asset, 0), DebtCause.REPO, row.id)
     return after
 
 
@@ -133,14 +133,14 @@ def _pledged(books: Books, change: Change, rows: Sequence[RepoRow]) -> Iterator[
         yield row.exchanging(change.asset, shares)
 
 
-def _follow_income(books: Books, place: BlockContext, change: Change, key: bytes, row: DebtRow) -> None:
+def _follow_income(books: Books, block: BlockContext, change: Change, key: bytes, row: DebtRow) -> None:
     """Convert manufactured income that is owed in rights. Outturns in other assets become obligations."""
     if row.money == change.asset:
-        outturn = _owed(books, place, change, row.total, row.payee, row.agreement)
+        outturn = _owed(books, block, change, row.total, row.payee, row.agreement)
         kept = outturn.pop(change.asset, 0) if change.kept else 0
         put_debt(books, row.owing(kept, row.total_units), row.next_ms if kept else 0)
         for asset, amount in outturn.items():
-            owe(books, place, row.payer, row.payee, asset, amount, DebtCause.REPO, row.id, is_outturn=True)
+            owe(books, block, row.payer, row.payee, asset, amount, DebtCause.REPO, row.id, is_outturn=True)
 
 
 FOLLOWERS: Final = (

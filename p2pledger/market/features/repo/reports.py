@@ -80,14 +80,14 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     books = read.books
     for agreement in agreements_of(read, accounts):
         calendar = calendar_under(books, agreement)
-        today = calendar.business_day_from(calendar.day_of(read.place.time_ms))
+        today = calendar.business_day_from(calendar.day_of(read.block.time_ms))
         last_days = []
         for row in repos_under(books, agreement):
             yield from _manufactured_income(read, calendar, row, accounts)
             row, day = with_late_days(row, today), 0
             while row.due_day:
                 day, delivery = calendar.business_day_from(max(row.due_day, today)), Delivery()
-                row = step(read.place, with_closed_days(read.place, calendar, row, day), day, delivery)[-1]
+                row = step(read.block, with_closed_days(read.block, calendar, row, day), day, delivery)[-1]
                 for (asset, account), amount in delivery.owned.items():
                     if account in accounts:
                         yield CashFlow(asset, day, amount, "repo")

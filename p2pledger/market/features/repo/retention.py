@@ -18,7 +18,7 @@ def _finished_ms(books: Books, key: bytes, row: RepoRow) -> int | None:
     return None if row.is_open else 0
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: RepoRow) -> int:
     """Delete a finished repo, unless a successor or the rest of a partial delivery still pledges under its identifier.
 
     Regulatory orders find such a pledge through this row.
@@ -26,11 +26,11 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
     others = repos_under(books, row.agreement) if row.pledged_under == row.id and not row.passes_title else []
     if all(each.pledged_under != row.id for each in others):
         books.put(RepoRow, key, None)
-        remember(books, place, row.id, row.start_day)
+        remember(books, block, row.id, row.start_day)
     return 1 + len(others)
 
 
-def needs_of_debt(books: Books, place: BlockContext, key: bytes, row: DebtRow) -> Iterator[Need]:
+def needs_of_debt(books: Books, block: BlockContext, key: bytes, row: DebtRow) -> Iterator[Need]:
     """Yield the need to retain the corporate action behind a debt of manufactured income. Collection reads its
     terms.
     """

@@ -107,12 +107,12 @@ class Delay(SchemaRecord):
     def is_default_of(self, account: bytes) -> bool:
         return self.is_overdue and account in self.short
 
-    def after_outage(self, books: Books, place: BlockContext, due_ms: int) -> Delay:
+    def after_outage(self, books: Books, block: BlockContext, due_ms: int) -> Delay:
         """Return the delay with an open deadline postponed by the outage, if any, of a task due at ``due_ms``."""
-        lost_ms = outage_ms(books, place, due_ms, has_time=self.deadline_ms >= resumed_ms(books) + CURE_MS)
+        lost_ms = outage_ms(books, block, due_ms, has_time=self.deadline_ms >= resumed_ms(books) + CURE_MS)
         if not lost_ms or not self.deadline_ms or self.is_overdue:
             return self
-        return replace(self, deadline_ms=max(self.deadline_ms + lost_ms, place.time_ms + RETRY_MS))
+        return replace(self, deadline_ms=max(self.deadline_ms + lost_ms, block.time_ms + RETRY_MS))
 
 
 ON_TIME: Final = Delay()
@@ -168,13 +168,13 @@ class AgreementRow(PartRow):
         oldest = Delay("", (calls[0].debtor,), calls[0].deadline_ms, calls[0].is_overdue) if calls else ON_TIME
         return replace(self.with_call(oldest, total_of(calls)), calls=calls)
 
-    def after_outage(self, books: Books, place: BlockContext) -> AgreementRow:
+    def after_outage(self, books: Books, block: BlockContext) -> AgreementRow:
         """Return the agreement with its deadlines postponed by any outage since its valuation was due."""
-        if not place.has(Gate.MARGIN_CALLS) or not self.called:
-            return replace(self, call=self.call.after_outage(books, place, self.next_ms))
+        if not block.has(Gate.MARGIN_CALLS) or not self.called:
+            return replace(self, call=self.call.after_outage(books, block, self.next_ms))
         calls, calendar = self.open_calls, require_calendar(books, self.terms.calendar)
         return self.with_calls(
-            postpone_calls(calls, calendar, lost_by_calls_ms(books, place, calls, self.next_ms), place.time_ms)
+            postpone_calls(calls, calendar, lost_by_calls_ms(books, block, calls, self.next_ms), block.time_ms)
         )
 
 
@@ -287,9 +287,9 @@ class RepoRow(PartRow):
         """
         return min(self._exact_price(day), U64_MAX)
 
-    def amount_due(self, place: BlockContext, day: int) -> int:
+    def amount_due(self, block: BlockContext, day: int) -> int:
         """Return the repurchase price on a day. Before rules version 5 it is capped at 64 bits."""
-        return self._exact_price(day) if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else self.repurchase_price(day)
+        return self._exact_price(day) if block.has(Gate.EXACT_CONTRACT_AMOUNTS) else self.repurchase_price(day)
 
     def _exact_price(self, day: int) -> int:
         days = max(0, min(day, self.end_day or day) - self.owed_day)
@@ -433,14 +433,14 @@ def put_agreement(books: Books, row: AgreementRow, next_ms: int) -> None:
     books.put(AgreementRow, AgreementRow.key(row.terms.id), replace(row, next_ms=next_ms))
 
 
-def revaluation_ms(books: Books, place: BlockContext, row: AgreementRow) -> int:
+def revaluation_ms(books: Books, block: BlockContext, row: AgreementRow) -> int:
     """Return the time at which to value an agreement after a change.
 
     A valuation reads all open repos, so a large agreement waits for further changes. It does not wait during a margin
     call, which the change may have met, nor across a time that could alter a new call.
     """
-    now_ms = place.time_ms
-    if row.open_count < _MIN_OPEN_TO_WAIT or row.called or not place.has(Gate.REPO_CHANGES_SHARE_VALUATION):
+    now_ms = block.time_ms
+    if row.open_count < _MIN_OPEN_TO_WAIT or row.called or not block.has(Gate.REPO_CHANGES_SHARE_VALUATION):
         return now_ms
     due_ms = max(now_ms, min(row.next_ms, now_ms + row.open_count * _WAIT_PER_REPO_MS))
     calendar = require_calendar(books, row.terms.calendar)
@@ -467,32 +467,32 @@ def _pending_legs(row: RepoRow | None) -> tuple[TradeLeg, ...]:
     return opening_legs(row) if row is not None and row.status is RepoStatus.PENDING else ()
 
 
-def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int = 0) -> None:
+def put_repo(books: Books, block: BlockContext, row: RepoRow, not_before_ms: int = 0) -> None:
     """Write a repo and schedule its next step. Update its agreement's count, and schedule a new valuation."""
     agreement, before = require_agreement(books, row.agreement), books.row(RepoRow, RepoRow.key(row.id))
-    if before is not None and row.is_open and place.has(Gate.NOVATIONS_STATE_CHANGED_TERMS):
+    if before is not None and row.is_open and block.has(Gate.NOVATIONS_STATE_CHANGED_TERMS):
         has_changed = any(getattr(row, each.name) != getattr(before, each.name) for each in NovatedTerms.form)
         row = replace(row, is_amended=before.is_amended or has_changed)
     next_ms = 0
     if row.due_day:
         due_ms = require_calendar(books, agreement.terms.calendar).settlement_ms(row.due_day)
-        next_ms = max(due_ms, place.time_ms, not_before_ms)
+        next_ms = max(due_ms, block.time_ms, not_before_ms)
     _requeue(books, DueKind.REPO, row.id, before.next_ms if before else 0, next_ms)
     books.put(RepoRow, RepoRow.key(row.id), replace(row, next_ms=next_ms))
-    if place.has(Gate.PAYMENTS_SETTLE_JOINTLY):
+    if block.has(Gate.PAYMENTS_SETTLE_JOINTLY):
         entry = ShortRepo() if next_ms and row.delay.short else None
         for key in (ShortRepo.key(side, row.id) for side in (row.seller, row.buyer)):
             if books.row(ShortRepo, key) != entry:
                 books.put(ShortRepo, key, entry)
     if (legs := _pending_legs(row)) != _pending_legs(before):
-        count_usage(books, place, row.id, legs)
+        count_usage(books, block, row.id, legs)
     opened = row.is_open - (before is not None and before.is_open)
     if opened:
         books.put(RepoUnder, RepoUnder.key(row.agreement, row.id), RepoUnder() if row.is_open else None)
     if agreement.open_count + opened > MOST_OPEN:
         raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
-    agreement = replace(agreement.after_outage(books, place), open_count=agreement.open_count + opened)
-    put_agreement(books, agreement, revaluation_ms(books, place, agreement))
+    agreement = replace(agreement.after_outage(books, block), open_count=agreement.open_count + opened)
+    put_agreement(books, agreement, revaluation_ms(books, block, agreement))
 
 
 add_released_names(__name__)

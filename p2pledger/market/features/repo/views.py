@@ -90,13 +90,13 @@ def _repo_beginning(read: Reading, start: bytes) -> RepoRow | None:
 
 
 def repo_line(read: Reading, row: RepoRow) -> RepoLine:
-    day = row.end_day or calendar_under(read.books, row.agreement).day_of(read.place.time_ms)
+    day = row.end_day or calendar_under(read.books, row.agreement).day_of(read.block.time_ms)
     priced, text = row, _repo_text(read, row)
     if 0 < row.rate_day < day:
         priced = replace(
-            row.with_amount_owed(row.amount_due(read.place, row.rate_day)), rate=row.next_rate, owed_day=row.rate_day
+            row.with_amount_owed(row.amount_due(read.block, row.rate_day)), rate=row.next_rate, owed_day=row.rate_day
         )
-    if (price := priced.amount_due(read.place, day)) > U64_MAX:
+    if (price := priced.amount_due(read.block, day)) > U64_MAX:
         text = f"{text or 'it has ended'}; the repurchase price is {_amount(read, row.money, price)}"
     if row.outturns:
         outturns = ", ".join(_amount(read, each.asset, each.units) for each in row.outturns)
@@ -241,7 +241,7 @@ def _tasks(read: Reading, item: DueItem) -> Iterator[TaskLine]:
     if item.kind is DueKind.REPO:
         row = require_repo(books, reference)
         if row.delay.why:
-            cash = row.amount_due(read.place, row.due_day)
+            cash = row.amount_due(read.block, row.due_day)
             about = f"repo of {_amount(read, row.asset, row.units)} for {_amount(read, row.money, cash)}"
             yield from late(row.delay, (row.seller, row.buyer), "cover_repo", f"{about}: {_repo_text(read, row)}")
     elif item.kind is DueKind.REPO_DEBT:

@@ -61,36 +61,36 @@ The phase is then extended, so that silence does not waive a right.
 _RECEIVERS_FAULT: Final = (Reason.INELIGIBLE, Reason.HOLDER_LIMIT, Reason.OVERFLOW)
 
 
-def advance_sale(books: Books, place: BlockContext, reference: bytes) -> int:
+def advance_sale(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends the phase of a sale, or does the next page of its closing."""
     row = require_sale(books, reference)
     is_waiver = row.phase in (Phase.COMPANY_DECIDES, Phase.INVESTORS_DECIDE)
     # Reading the asset postpones the task until the register has reopened, when the closure can no longer be seen.
-    if is_waiver and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+    if is_waiver and block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         is_closed = books.row(Closure, Closure.key(row.asset)) is not None
     else:
         is_closed = bool(require_asset(books, row.asset).flags & AssetFlag.CLOSED)
-    is_late = row.extended is not row.phase and place.time_ms > row.due_ms + _OUTAGE_MS
-    is_late = is_late or stopped_ms(books, place, row.due_ms) > 0
+    is_late = row.extended is not row.phase and block.time_ms > row.due_ms + _OUTAGE_MS
+    is_late = is_late or stopped_ms(books, block, row.due_ms) > 0
     if is_waiver and (is_late or is_closed):
-        put_sale(books, reference, replace(row, due_ms=place.time_ms + DAY_MS, extended=row.phase))
+        put_sale(books, reference, replace(row, due_ms=block.time_ms + DAY_MS, extended=row.phase))
         return 1
-    put_sale(books, reference, _STEPS[row.phase](books, place, reference, row))
+    put_sale(books, reference, _STEPS[row.phase](books, block, reference, row))
     return PAGE if row.phase >= Phase.ALLOTTING else 1
 
 
-def after_company(row: SaleRow, place: BlockContext) -> SaleRow:
+def after_company(row: SaleRow, block: BlockContext) -> SaleRow:
     """Return a sale in the phase that follows the company's decision."""
     if row.investor_refusal or row.tag_along:
-        return replace(row, phase=Phase.INVESTORS_DECIDE, due_ms=place.time_ms + row.investor_days * DAY_MS)
-    return _allotting(row, place)
+        return replace(row, phase=Phase.INVESTORS_DECIDE, due_ms=block.time_ms + row.investor_days * DAY_MS)
+    return _allotting(row, block)
 
 
-def _allotting(row: SaleRow, place: BlockContext) -> SaleRow:
-    return replace(row, phase=Phase.ALLOTTING, due_ms=place.time_ms, pool=row.quantity)
+def _allotting(row: SaleRow, block: BlockContext) -> SaleRow:
+    return replace(row, phase=Phase.ALLOTTING, due_ms=block.time_ms, pool=row.quantity)
 
 
-def _allot(books: Books, place: BlockContext, identifier: bytes, row: SaleRow) -> SaleRow:
+def _allot(books: Books, block: BlockContext, identifier: bytes, row: SaleRow) -> SaleRow:
     page = list(islice(participants(books, identifier, after=row.cursor), PAGE))
     for reference, each in page:
         key = each.queue_key(reference)
@@ -109,19 +109,19 @@ def _allot(books: Books, place: BlockContext, identifier: bytes, row: SaleRow) -
             books.put(Participant, Participant.key(reference), allotted)
             row = replace(row, served_weight=row.served_weight + each.weight)
         row = replace(row, cursor=key)
-    return replace(row, due_ms=place.time_ms, phase=Phase.ALLOTTING if len(page) == PAGE else Phase.DELIVERING)
+    return replace(row, due_ms=block.time_ms, phase=Phase.ALLOTTING if len(page) == PAGE else Phase.DELIVERING)
 
 
-def _deliver(books: Books, place: BlockContext, identifier: bytes, row: SaleRow) -> SaleRow:
+def _deliver(books: Books, block: BlockContext, identifier: bytes, row: SaleRow) -> SaleRow:
     for _ in range(PAGE):
         seller, buyer = (next(participants(books, identifier, side), None) for side in (Side.SELL, Side.BUY))
         if row.done >= row.quantity:
-            return ending(row, place, Outcome.COMPLETED)
+            return ending(row, block, Outcome.COMPLETED)
         if seller is None or buyer is None:
-            return ending(row, place, Outcome.FAILED)
+            return ending(row, block, Outcome.FAILED)
         quantity, leaving = min(seller[1].quantity, buyer[1].quantity, row.quantity - row.done), None
         if quantity:
-            leaving, note = _exchange(books, place, row, seller, buyer, quantity)
+            leaving, note = _exchange(books, block, row, seller, buyer, quantity)
             row = replace(row, note=note) if leaving is not None else replace(row, done=row.done + quantity)
         if quantity and leaving is None and row.is_by_founder and seller[1].rank == buyer[1].rank == LAST:
             _add_founder(books, row)
@@ -132,13 +132,13 @@ def _deliver(books: Books, place: BlockContext, identifier: bytes, row: SaleRow)
                 if rest and each.side is not leaving:
                     books.put(Participant, Participant.key(reference), replace(each, quantity=rest))
                 else:
-                    release(books, place, row, reference, each)
-    return replace(row, due_ms=place.time_ms)
+                    release(books, block, row, reference, each)
+    return replace(row, due_ms=block.time_ms)
 
 
 def _exchange(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     row: SaleRow,
     seller: tuple[bytes, Participant],
     buyer: tuple[bytes, Participant],
@@ -157,7 +157,7 @@ def _exchange(
         route = source.account, spot_of(reference), target.account, FREE_SPOT
         try:
             if amount:
-                move(books, place, Movement(asset, *route, amount, Cause.OWNER, 0, Purpose(row, source.sale)))
+                move(books, block, Movement(asset, *route, amount, Cause.OWNER, 0, Purpose(row, source.sale)))
         except Refused as refusal:
             books.roll_back_to(mark)
             if refusal.reason in _RECEIVERS_FAULT:
@@ -168,11 +168,11 @@ def _exchange(
     legs = sale_legs(seller[1].account, buyer[1].account, row.asset, quantity, row.money, payment)
     trade = Trade(legs, {buyer[1].account: AcceptSale.code}, priced_ms=row.priced_ms)
     try:
-        note_cum_claims(books, place, trade)
+        note_cum_claims(books, block, trade)
     except Refused as refusal:
         books.roll_back_to(mark)
         return Side.BUY, refusal.rule
-    note_ex_claims(books, place, trade)
+    note_ex_claims(books, block, trade)
     return None, ""
 
 
@@ -187,33 +187,33 @@ def _add_founder(books: Books, row: SaleRow) -> None:
         put_restriction(books, replace(restriction, terms=terms, version=restriction.version + 1))
 
 
-def _release(books: Books, place: BlockContext, identifier: bytes, row: SaleRow) -> SaleRow:
+def _release(books: Books, block: BlockContext, identifier: bytes, row: SaleRow) -> SaleRow:
     page = list(islice(participants(books, identifier), PAGE))
     for reference, each in page:
-        release(books, place, row, reference, each)
-    return replace(row, due_ms=place.time_ms, phase=Phase.RELEASING if len(page) == PAGE else Phase.ENDED)
+        release(books, block, row, reference, each)
+    return replace(row, due_ms=block.time_ms, phase=Phase.RELEASING if len(page) == PAGE else Phase.ENDED)
 
 
-def withdraw_participant(books: Books, place: BlockContext, reference: bytes) -> None:
+def withdraw_participant(books: Books, block: BlockContext, reference: bytes) -> None:
     """End a participation for a regulatory order that takes its reserve."""
     each = participant_of(books, reference)
     assert each is not None, "units are reserved for a participant that has no row"
     row = require_sale(books, each.sale)
     if row.phase < Phase.ALLOTTING:
         if each.rank == LAST:
-            row = ending(row, place, Outcome.FAILED, "a regulatory order")
+            row = ending(row, block, Outcome.FAILED, "a regulatory order")
         else:
             row = row.with_weight(each.side, row.weight_of(each.side) - each.weight)
         put_sale(books, each.sale, row)
-    release(books, place, row, reference, each)
+    release(books, block, row, reference, each)
 
 
 _STEPS: Final[Mapping[Phase, Callable[[Books, BlockContext, bytes, SaleRow], SaleRow]]] = MappingProxyType(
     {
-        Phase.OFFERED: lambda books, place, _, row: ending(row, place, Outcome.EXPIRED),
-        Phase.COMPANY_DECIDES: lambda books, place, _, row: after_company(row, place),
-        Phase.INVESTORS_DECIDE: lambda books, place, _, row: _allotting(row, place),
-        Phase.HOLDERS_CONSENT: lambda books, place, _, row: ending(row, place, Outcome.EXPIRED),
+        Phase.OFFERED: lambda books, block, _, row: ending(row, block, Outcome.EXPIRED),
+        Phase.COMPANY_DECIDES: lambda books, block, _, row: after_company(row, block),
+        Phase.INVESTORS_DECIDE: lambda books, block, _, row: _allotting(row, block),
+        Phase.HOLDERS_CONSENT: lambda books, block, _, row: ending(row, block, Outcome.EXPIRED),
         Phase.ALLOTTING: _allot,
         Phase.DELIVERING: _deliver,
         Phase.RELEASING: _release,

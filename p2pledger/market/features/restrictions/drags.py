@@ -71,20 +71,20 @@ def _options(books: Books, asset: bytes) -> int:
     return 0 if (row := class_of(books, asset)) is None else row.options
 
 
-def _require_allowed(books: Books, place: BlockContext, restriction: RestrictionRow, row: SaleRow) -> None:
+def _require_allowed(books: Books, block: BlockContext, restriction: RestrictionRow, row: SaleRow) -> None:
     """Validate a bid against the present terms."""
     if restriction.terms.drag_majority == NO_RATE:
         raise Refused(Reason.NO_SUCH_RIGHT, "no drag-along")
     require_floor(restriction, row.price if row.money == restriction.terms.money else 0)
-    require_unlocked(place, restriction, is_founder=True)
+    require_unlocked(block, restriction, is_founder=True)
     require_no_takeover(books, restriction)
     if circulating(books, row.asset) > row.quantity:
         raise Refused(Reason.BAD_SALE, "not funded: shares were issued after the bid")
-    if place.has(Gate.ONE_COMMIT_POINT) and circulating(books, row.asset) + _options(books, row.asset) > row.quantity:
+    if block.has(Gate.ONE_COMMIT_POINT) and circulating(books, row.asset) + _options(books, row.asset) > row.quantity:
         raise Refused(Reason.BAD_SALE, "not funded: shares or options were added after the bid")
     buyer = holder_of(books, row.buyer)
     others = circulating(books, row.asset) - holders.sum_of(books, row.asset, buyer).amount
-    holders.judge(books, place, row.asset, buyer, others, row.company)
+    holders.judge(books, block, row.asset, buyer, others, row.company)
 
 
 class ProposeDragRule(SignedBy):
@@ -100,18 +100,18 @@ class ProposeDragRule(SignedBy):
                 insufficient_free, the guards
     """
 
-    def execute(self, books: Books, operation: ProposeDrag, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ProposeDrag, block: BlockContext) -> None:
         buyer, asset = operation.by, operation.asset
         restriction, quantity = require_restriction(books, asset), circulating(books, asset) + _options(books, asset)
-        permissions.require(books, place, buyer, operation.code, asset=asset, amount=quantity)
+        permissions.require(books, block, buyer, operation.code, asset=asset, amount=quantity)
         require_amount(quantity)
         require_no_overflow(0, quantity)
-        require_new(books, place, operation)
+        require_new(books, block, operation)
         terms = restriction.company, asset, restriction.terms.money, quantity, operation.price
         row = SaleRow(holder_of(books, buyer), b"", buyer, *terms, Phase.HOLDERS_CONSENT, operation.expires_ms + 1)
-        _require_allowed(books, place, restriction, row)
+        _require_allowed(books, block, restriction, row)
         participant = Participant(operation.id, buyer, Side.BUY, LAST, quantity)
-        put_sale(books, operation.id, join(books, place, row, participant, operation.code))
+        put_sale(books, operation.id, join(books, block, row, participant, operation.code))
 
 
 class ConsentToDragRule(SignedBy):
@@ -129,35 +129,35 @@ class ConsentToDragRule(SignedBy):
                 transfer_restricted, bad_sale, ineligible, holder_limit, bad_action, the guards
     """
 
-    def execute(self, books: Books, operation: ConsentToDrag, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ConsentToDrag, block: BlockContext) -> None:
         account, sale = operation.by, operation.sale
-        row = require_open(books, place, operation, Phase.HOLDERS_CONSENT)
+        row = require_open(books, block, operation, Phase.HOLDERS_CONSENT)
         restriction = require_restriction(books, row.asset)
-        _require_allowed(books, place, restriction, row)
+        _require_allowed(books, block, restriction, row)
         if holder_of(books, account) == row.company:
             raise Refused(Reason.NO_SUCH_RIGHT, "the company's own shares have no vote")
-        if not (shares := disposable(books, place, row.asset, account)):
+        if not (shares := disposable(books, block, row.asset, account)):
             raise Refused(Reason.NO_SUCH_RIGHT, "the account has no free shares")
-        row = join(books, place, row, Participant(sale, account, Side.SELL, FIRST, shares, shares), operation.code)
+        row = join(books, block, row, Participant(sale, account, Side.SELL, FIRST, shares, shares), operation.code)
         if row.sellers_weight >= shares_needed(books, restriction):
-            takeover = _announce_takeover(books, place, sale, row, operation.code)
+            takeover = _announce_takeover(books, block, sale, row, operation.code)
             put_restriction(books, replace(restriction, takeover=(takeover,), funded=row.quantity))
-            row = replace(ending(row, place, Outcome.AGREED), action=takeover.id)
+            row = replace(ending(row, block, Outcome.AGREED), action=takeover.id)
         put_sale(books, sale, row)
 
 
 def _announce_takeover(
-    books: Books, place: BlockContext, identifier: bytes, row: SaleRow, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: SaleRow, operation: int
 ) -> AnnounceReorganisation:
     cash = (Outturn(row.money, row.price),)
-    day = place.time_ms // DAY_MS + NOTICE_DAYS * bool(_options(books, row.asset))
+    day = block.time_ms // DAY_MS + NOTICE_DAYS * bool(_options(books, row.asset))
     terms = AnnounceReorganisation(row.buyer, identifier[:16], ReorganisationKind.MERGER, row.asset, day, cash)
     # An action for a distant day must not block every drag.
-    if not place.has(Gate.ONE_COMMIT_POINT):
-        withdraw_involved(books, place, row.asset, operation)
-    announce_reorganisation(books, place, terms, supersedes=place.has(Gate.ONE_COMMIT_POINT))
+    if not block.has(Gate.ONE_COMMIT_POINT):
+        withdraw_involved(books, block, row.asset, operation)
+    announce_reorganisation(books, block, terms, supersedes=block.has(Gate.ONE_COMMIT_POINT))
     reference, _ = next(participants(books, identifier, Side.BUY))
     route = row.buyer, spot_of(reference), row.buyer, Spot(Bucket.PAID_IN, terms.id)
     price = value_of(books, row, row.quantity, rounds_up=True)
-    move(books, place, Movement(row.money, *route, price, Cause.OWNER, operation, Purpose(row, identifier)))
+    move(books, block, Movement(row.money, *route, price, Cause.OWNER, operation, Purpose(row, identifier)))
     return terms

@@ -35,9 +35,9 @@ def _finished_ms(books: Books, key: bytes, row: SaleRow) -> int | None:
     return row.due_ms if row.phase is Phase.ENDED else None
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: SaleRow) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: SaleRow) -> int:
     books.put(SaleRow, key, None)
-    remember(books, place, key[1:33], row.due_ms // DAY_MS + operations.MAX_PERIOD_DAYS)  # Then it has expired.
+    remember(books, block, key[1:33], row.due_ms // DAY_MS + operations.MAX_PERIOD_DAYS)  # Then it has expired.
     return 1
 
 

@@ -52,7 +52,7 @@ def _is_closing(books: Books, asset: bytes) -> bool:
     return any(books.rows(OpenSale, OpenSale.prefix(asset), OpenSale.key(asset, bytes((Phase.ALLOTTING,)))))
 
 
-def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> None:
+def _check(books: Books, block: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> None:
     if change.terms not in row.takeover:
         # The terms may be younger than the announcement.
         require_reorganisable(books, change.terms, require_reorganisation(books, change.id).announced_ms)
@@ -62,21 +62,21 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: R
         require_no_overflow(require_asset(books, change.asset).issued, change.circulating)
 
 
-def _withdraw_later(books: Books, place: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> bool:
+def _withdraw_later(books: Books, block: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> bool:
     """Withdraw the actions that a drag-along supersedes, and free their shares: their own tasks would come too late."""
     if change.terms not in row.takeover:
         return False
-    withdraw_involved(books, place, change.asset, 0)
+    withdraw_involved(books, block, change.asset, 0)
     for other in (require_reorganisation(books, at) for at in involved_in(books, change.asset) if at != change.id):
         terms = other.terms
         if terms.asset == change.asset:
             if page := list(islice(books.rows(Election, Election.prefix(terms.id[:16])), PAGE)):
                 for _, election in page:
-                    return_election(books, place, election)
+                    return_election(books, block, election)
                 return True
         elif units := funding_in(books, other, change.asset):
             route = terms.by, Spot(Bucket.PAID_IN, terms.id), terms.by, FREE_SPOT
-            move(books, place, Movement(change.asset, *route, units, Cause.RETURN, 0))
+            move(books, block, Movement(change.asset, *route, units, Cause.RETURN, 0))
     return False
 
 
@@ -85,7 +85,7 @@ def _rescaled(change: Change, units: int) -> int:
     return min(max(change.units(units), min(units, 1)), U64_MAX)
 
 
-def _follow_terms(books: Books, place: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> None:
+def _follow_terms(books: Books, block: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> None:
     if change.is_rescaling:
         floor_price, issuable = ceil(row.terms.floor_price / change.kept), _rescaled(change, row.terms.issuable)
         terms = replace(row.terms, floor_price=floor_price, issuable=issuable)
@@ -95,24 +95,24 @@ def _follow_terms(books: Books, place: BlockContext, change: Change, key: bytes,
         delete_restriction(books, change.asset)  # The parties to the agreement have all been bought out.
         if change.circulating:
             route, purpose = (None, FREE_SPOT, change.terms.by, FREE_SPOT), Purpose(row, change.id)
-            force(books, place, Movement(change.asset, *route, change.circulating, Cause.CREATION, 0, purpose))
+            force(books, block, Movement(change.asset, *route, change.circulating, Cause.CREATION, 0, purpose))
 
 
-def _cancel_sale(books: Books, place: BlockContext, change: Change, key: bytes, _: OpenSale) -> bool:
+def _cancel_sale(books: Books, block: BlockContext, change: Change, key: bytes, _: OpenSale) -> bool:
     identifier = key[18:50]
     row = require_sale(books, identifier)
     if change.is_rescaling and not row.is_drag and change.units(row.quantity) and row.price / change.kept <= U64_MAX:
         return False
     page = list(islice(participants(books, identifier), PAGE))
     for reference, each in page:
-        release(books, place, row, reference, each)
+        release(books, block, row, reference, each)
     if len(page) < PAGE:
-        ended = replace(row, phase=Phase.ENDED, due_ms=place.time_ms, outcome=Outcome.CANCELLED)
+        ended = replace(row, phase=Phase.ENDED, due_ms=block.time_ms, outcome=Outcome.CANCELLED)
         put_sale(books, identifier, replace(ended, note="a reorganisation"))
     return len(page) == PAGE
 
 
-def _rescale_sale(books: Books, place: BlockContext, change: Change, key: bytes, _: OpenSale) -> bool:
+def _rescale_sale(books: Books, block: BlockContext, change: Change, key: bytes, _: OpenSale) -> bool:
     identifier = key[18:50]
     row = require_sale(books, identifier)
     page = list(islice(participants(books, identifier, after=row.cursor), PAGE))
@@ -122,7 +122,7 @@ def _rescale_sale(books: Books, place: BlockContext, change: Change, key: bytes,
         row = row.with_weight(each.side, min(row.weight_of(each.side) - each.weight + weight, U64_MAX))
         row = replace(row, cursor=each.queue_key(reference))
         if each.side is Side.SELL:
-            free_reserve(books, place, reference, each, change.others)  # The money for a fraction.
+            free_reserve(books, block, reference, each, change.others)  # The money for a fraction.
     if len(page) < PAGE:
         quantity, shares = change.units(row.quantity), _rescaled(change, row.seller_shares)
         row = replace(row, quantity=quantity, seller_shares=shares, price=row.price // change.kept, cursor=b"")

@@ -256,7 +256,7 @@ def spot_of(reference: bytes) -> Spot:
     return Spot(Bucket.ESCROWED, reference)
 
 
-def join(books: Books, place: BlockContext, row: SaleRow, participant: Participant, operation: int) -> SaleRow:
+def join(books: Books, block: BlockContext, row: SaleRow, participant: Participant, operation: int) -> SaleRow:
     """Add a participant, and reserve its shares or money.
 
     Return the sale with the participant's weight added, for the caller to write.
@@ -269,36 +269,36 @@ def join(books: Books, place: BlockContext, row: SaleRow, participant: Participa
     price = value_of(books, row, amount, rounds_up=True)
     sides = (UNKNOWN_COUNTERPARTY, account) if side is Side.BUY else (account, UNKNOWN_COUNTERPARTY)
     legs = sale_legs(*sides, asset, amount, row.money, price)
-    check_trade(books, place, Trade(legs, {account: operation}, Funding.PREFUNDED))
+    check_trade(books, block, Trade(legs, {account: operation}, Funding.PREFUNDED))
     if side is Side.BUY:
         asset, amount = row.money, price
         require_no_overflow(0, amount)
     if amount:
         route, purpose = (account, FREE_SPOT, account, spot_of(reference)), Purpose(row, participant.sale)
-        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation, purpose))
+        move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation, purpose))
     books.put(Participant, Participant.key(reference), participant)
     books.put(Queued, participant.queue_key(reference), Queued())
     require_no_overflow(row.weight_of(side), participant.weight)
     return row.with_weight(side, row.weight_of(side) + participant.weight)
 
 
-def release(books: Books, place: BlockContext, row: SaleRow, reference: bytes, participant: Participant) -> None:
+def release(books: Books, block: BlockContext, row: SaleRow, reference: bytes, participant: Participant) -> None:
     """Delete a participant, and free the rest of its reserve."""
     books.put(Participant, Participant.key(reference), None)
     books.put(Queued, participant.queue_key(reference), None)
-    free_reserve(books, place, reference, participant, (row.asset, row.money))
+    free_reserve(books, block, reference, participant, (row.asset, row.money))
 
 
 def free_reserve(
-    books: Books, place: BlockContext, reference: bytes, participant: Participant, assets: Iterable[bytes]
+    books: Books, block: BlockContext, reference: bytes, participant: Participant, assets: Iterable[bytes]
 ) -> None:
     account, spot = participant.account, spot_of(reference)
     purpose = Purpose(require_sale(books, participant.sale), participant.sale)
     for asset in assets:
         if amount := amount_in(books, asset, account, spot):
-            move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, 0, purpose))
+            move(books, block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, 0, purpose))
 
 
-def ending(row: SaleRow, place: BlockContext, outcome: Outcome, note: str = "") -> SaleRow:
+def ending(row: SaleRow, block: BlockContext, outcome: Outcome, note: str = "") -> SaleRow:
     """Return a sale in the phase RELEASING with this outcome, so that its next task releases all reserves."""
-    return replace(row, phase=Phase.RELEASING, due_ms=place.time_ms, outcome=outcome, note=note or row.note)
+    return replace(row, phase=Phase.RELEASING, due_ms=block.time_ms, outcome=outcome, note=note or row.note)

@@ -75,39 +75,39 @@ def own_shares(books: Books, asset: bytes, account: bytes) -> int:
     return books.holding(asset, account).total - allocated(books, account, asset)
 
 
-def require_unlocked(place: BlockContext, restriction: RestrictionRow, *, is_founder: bool) -> None:
-    if place.time_ms < restriction.terms.locked_until_ms:
+def require_unlocked(block: BlockContext, restriction: RestrictionRow, *, is_founder: bool) -> None:
+    if block.time_ms < restriction.terms.locked_until_ms:
         raise Refused(Reason.LOCKED_UP, "lock-up of all holders")
-    if is_founder and place.time_ms < restriction.terms.founders_locked_until_ms:
+    if is_founder and block.time_ms < restriction.terms.founders_locked_until_ms:
         raise Refused(Reason.LOCKED_UP, "lock-up of the founders")
 
 
-def require_new(books: Books, place: BlockContext, operation: OfferSale | ProposeDrag) -> None:
+def require_new(books: Books, block: BlockContext, operation: OfferSale | ProposeDrag) -> None:
     """Validate the identifier and the expiry of a new sale or drag-along."""
     if sale_of(books, operation.id) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
     require_not_retired(books, operation.id)
-    if not place.time_ms <= operation.expires_ms <= place.time_ms + MAX_PERIOD_DAYS * DAY_MS:
+    if not block.time_ms <= operation.expires_ms <= block.time_ms + MAX_PERIOD_DAYS * DAY_MS:
         raise Refused(Reason.WRONG_TIME, f"the expiry is within the next {MAX_PERIOD_DAYS} days")
     if books.row(SaleBy, SaleBy.key(holder_of(books, operation.by), operation.asset)) is not None:
         raise Refused(Reason.BAD_SALE, "the holder has another open sale of this share")
 
 
-def require_open(books: Books, place: BlockContext, operation: Any, *phases: Phase) -> SaleRow:
+def require_open(books: Books, block: BlockContext, operation: Any, *phases: Phase) -> SaleRow:
     """Return the sale that an operation answers, if the phase and its deadline allow that."""
     row = require_sale(books, operation.sale, *phases)
     require_asset(books, row.asset)  # So that a closed register refuses it.
-    if place.time_ms >= row.due_ms:  # Its scheduled task may wait in a backlog.
+    if block.time_ms >= row.due_ms:  # Its scheduled task may wait in a backlog.
         raise Refused(Reason.WRONG_SALE_PHASE, "the deadline has passed")
     if getattr(operation, "asset", b"") not in (b"", row.asset):
         raise Refused(Reason.BAD_SALE, "the sale is of another share")
     amount = getattr(operation, "quantity", 0) or row.quantity
-    permissions.require(books, place, operation.by, operation.code, asset=row.asset, amount=amount)
+    permissions.require(books, block, operation.by, operation.code, asset=row.asset, amount=amount)
     return row
 
 
-def _require_may_buy(books: Books, place: BlockContext, row: SaleRow, account: bytes, quantity: int) -> None:
-    holders.judge(books, place, row.asset, holder_of(books, account), quantity, holder_of(books, row.seller))
+def _require_may_buy(books: Books, block: BlockContext, row: SaleRow, account: bytes, quantity: int) -> None:
+    holders.judge(books, block, row.asset, holder_of(books, account), quantity, holder_of(books, row.seller))
 
 
 def _investor_weight(books: Books, row: SaleRow, account: bytes) -> int:
@@ -133,24 +133,24 @@ class OfferSaleRule(SignedBy):
                 guards
     """
 
-    def execute(self, books: Books, operation: OfferSale, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: OfferSale, block: BlockContext) -> None:
         seller, buyer, asset, quantity = operation.by, operation.buyer, operation.asset, operation.quantity
         restriction, holder = require_restriction(books, asset), holder_of(books, seller)
-        permissions.require(books, place, seller, operation.code, asset=asset, amount=quantity)
+        permissions.require(books, block, seller, operation.code, asset=asset, amount=quantity)
         require_amount(quantity)
         require_account(books, buyer)
         if same_party(books, seller, buyer):
             raise Refused(Reason.SELF_TRADE)
         if holder == restriction.company:
             raise Refused(Reason.BAD_SALE, "the company delivers its shares directly")
-        require_new(books, place, operation)
-        require_unlocked(place, restriction, is_founder=holder in restriction.terms.founders)
+        require_new(books, block, operation)
+        require_unlocked(block, restriction, is_founder=holder in restriction.terms.founders)
         terms = restriction.company, asset, restriction.terms.money, quantity, operation.price
         row = SaleRow(holder, seller, buyer, *terms, Phase.OFFERED, operation.expires_ms + 1)
         require_no_overflow(0, value_of(books, row, quantity, rounds_up=True))
-        _require_may_buy(books, place, row, buyer, quantity)
+        _require_may_buy(books, block, row, buyer, quantity)
         participant = Participant(operation.id, seller, Side.SELL, LAST, quantity)
-        put_sale(books, operation.id, join(books, place, row, participant, operation.code))
+        put_sale(books, operation.id, join(books, block, row, participant, operation.code))
 
 
 class AcceptSaleRule(SignedBy):
@@ -166,35 +166,35 @@ class AcceptSaleRule(SignedBy):
                 holder_limit, insufficient_free, the guards
     """
 
-    def execute(self, books: Books, operation: AcceptSale, place: BlockContext) -> None:
-        row = require_open(books, place, operation, Phase.OFFERED)
+    def execute(self, books: Books, operation: AcceptSale, block: BlockContext) -> None:
+        row = require_open(books, block, operation, Phase.OFFERED)
         if operation.by != row.buyer:
             raise Refused(Reason.NOT_PERMITTED, "the named buyer accepts")
         restriction = require_restriction(books, row.asset)
         terms, is_founder = restriction.terms, row.holder in restriction.terms.founders
         if terms.money != row.money:
             raise Refused(Reason.BAD_SALE, "the terms name another money now")
-        require_unlocked(place, restriction, is_founder=is_founder)
+        require_unlocked(block, restriction, is_founder=is_founder)
         is_newcomer = holder_of(books, row.buyer) not in (row.company, *terms.founders)
         if is_founder and is_newcomer and len(terms.founders) >= MAX_FOUNDERS:
             raise Refused(Reason.BAD_SALE, f"the terms have {MAX_FOUNDERS} founders already")
-        _require_may_buy(books, place, row, row.buyer, row.quantity)
+        _require_may_buy(books, block, row, row.buyer, row.quantity)
         row = replace(
             row,
             phase=Phase.COMPANY_DECIDES,
-            due_ms=place.time_ms + terms.company_days * DAY_MS,
+            due_ms=block.time_ms + terms.company_days * DAY_MS,
             is_by_founder=is_founder,
             needs_approval=terms.needs_approval,
             company_refusal=terms.company_refusal,
             investor_refusal=terms.investor_refusal,
             tag_along=terms.tag_along and is_founder,
             investor_days=terms.investor_days,
-            priced_ms=place.time_ms if place.has(Gate.PRICES_KEEP_THEIR_DATE) else 0,
+            priced_ms=block.time_ms if block.has(Gate.PRICES_KEEP_THEIR_DATE) else 0,
             seller_shares=own_shares(books, row.asset, row.seller),
         )
         buyer = Participant(operation.sale, row.buyer, Side.BUY, LAST, row.quantity)
-        row = join(books, place, row, buyer, operation.code)
-        put_sale(books, operation.sale, row if row.needs_approval or row.company_refusal else after_company(row, place))
+        row = join(books, block, row, buyer, operation.code)
+        put_sale(books, operation.sale, row if row.needs_approval or row.company_refusal else after_company(row, block))
 
 
 class ApproveSaleRule(SignedBy):
@@ -207,11 +207,11 @@ class ApproveSaleRule(SignedBy):
     refuses     unknown_sale, wrong_sale_phase, not_permitted
     """
 
-    def execute(self, books: Books, operation: ApproveSale, place: BlockContext) -> None:
-        row = require_open(books, place, operation, Phase.COMPANY_DECIDES)
+    def execute(self, books: Books, operation: ApproveSale, block: BlockContext) -> None:
+        row = require_open(books, block, operation, Phase.COMPANY_DECIDES)
         if holder_of(books, operation.by) != row.company:
             raise Refused(Reason.NOT_PERMITTED, "the company approves")
-        put_sale(books, operation.sale, after_company(row, place))
+        put_sale(books, operation.sale, after_company(row, block))
 
 
 class CancelSaleRule(SignedBy):
@@ -225,15 +225,15 @@ class CancelSaleRule(SignedBy):
     refuses     unknown_sale, wrong_sale_phase, not_permitted
     """
 
-    def execute(self, books: Books, operation: CancelSale, place: BlockContext) -> None:
-        row = require_open(books, place, operation, Phase.OFFERED, Phase.COMPANY_DECIDES, Phase.HOLDERS_CONSENT)
+    def execute(self, books: Books, operation: CancelSale, block: BlockContext) -> None:
+        row = require_open(books, block, operation, Phase.OFFERED, Phase.COMPANY_DECIDES, Phase.HOLDERS_CONSENT)
         if row.phase is not Phase.COMPANY_DECIDES:
             if operation.by not in (row.seller, row.buyer):
                 raise Refused(Reason.NOT_PERMITTED, "the seller or the buyer cancels")
         elif not row.needs_approval or holder_of(books, operation.by) != row.company:
             raise Refused(Reason.NOT_PERMITTED, "an accepted sale binds, unless the company may reject it")
         outcome = Outcome.REJECTED if row.phase is Phase.COMPANY_DECIDES else Outcome.CANCELLED
-        put_sale(books, operation.sale, ending(row, place, outcome))
+        put_sale(books, operation.sale, ending(row, block, outcome))
 
 
 class ExerciseFirstRefusalRule(SignedBy):
@@ -248,10 +248,10 @@ class ExerciseFirstRefusalRule(SignedBy):
                 holder_limit, insufficient_free, the guards
     """
 
-    def execute(self, books: Books, operation: ExerciseFirstRefusal, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ExerciseFirstRefusal, block: BlockContext) -> None:
         account, sale = operation.by, operation.sale
         is_company = holder_of(books, account) == require_sale(books, sale).company
-        row = require_open(books, place, operation, Phase.COMPANY_DECIDES if is_company else Phase.INVESTORS_DECIDE)
+        row = require_open(books, block, operation, Phase.COMPANY_DECIDES if is_company else Phase.INVESTORS_DECIDE)
         if not (row.company_refusal if is_company else row.investor_refusal):
             raise Refused(Reason.NO_SUCH_RIGHT, "no right of first refusal")
         left = left_by_company(books, sale, row)
@@ -259,11 +259,11 @@ class ExerciseFirstRefusalRule(SignedBy):
             raise Refused(Reason.BAD_SALE, "more shares than are on offer")
         require_amount(quantity)  # A reverse split may have left nothing.
         weight = 0 if is_company else _investor_weight(books, row, account)
-        _require_may_buy(books, place, row, account, quantity)
+        _require_may_buy(books, block, row, account, quantity)
         rank = FIRST if is_company else rank_of(quantity, weight)
-        row = join(books, place, row, Participant(sale, account, Side.BUY, rank, quantity, weight), operation.code)
+        row = join(books, block, row, Participant(sale, account, Side.BUY, rank, quantity, weight), operation.code)
         if is_company:
-            row = after_company(replace(row, investor_refusal=row.investor_refusal and quantity < row.quantity), place)
+            row = after_company(replace(row, investor_refusal=row.investor_refusal and quantity < row.quantity), block)
         put_sale(books, sale, row)
 
 
@@ -283,13 +283,13 @@ class TagAlongRule(SignedBy):
     refuses     unknown_sale, wrong_sale_phase, bad_sale, not_permitted, no_such_right, insufficient_free, the guards
     """
 
-    def execute(self, books: Books, operation: TagAlong, place: BlockContext) -> None:
-        account, row = operation.by, require_open(books, place, operation, Phase.INVESTORS_DECIDE)
+    def execute(self, books: Books, operation: TagAlong, block: BlockContext) -> None:
+        account, row = operation.by, require_open(books, block, operation, Phase.INVESTORS_DECIDE)
         if not row.tag_along:
             raise Refused(Reason.NO_SUCH_RIGHT, "no tag-along on this sale")
         weight = _investor_weight(books, row, account)
         # Its part is largest if nobody else sells. Reserving no more leaves the rest free for other sales.
         largest = -(-row.quantity * weight // (row.seller_shares + weight))
-        quantity = min(largest, operation.quantity or disposable(books, place, row.asset, account) or weight)
+        quantity = min(largest, operation.quantity or disposable(books, block, row.asset, account) or weight)
         participant = Participant(operation.sale, account, Side.SELL, rank_of(quantity, weight), quantity, weight)
-        put_sale(books, operation.sale, join(books, place, row, participant, operation.code))
+        put_sale(books, operation.sale, join(books, block, row, participant, operation.code))

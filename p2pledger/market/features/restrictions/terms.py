@@ -61,11 +61,11 @@ class _ChangeOfTerms:
             yield register.depository
 
     def _require_consent(
-        self, books: Books, operation: RestrictTransfers | LiftRestrictions, place: BlockContext
+        self, books: Books, operation: RestrictTransfers | LiftRestrictions, block: BlockContext
     ) -> RestrictionRow | None:
         """Return the present terms. Refuse unless the company and enough representatives signed for this version."""
         issuer = require_asset(books, operation.asset).issuer
-        permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
+        permissions.require(books, block, operation.by, operation.code, asset=operation.asset)
         if not same_party(books, operation.by, issuer):
             raise Refused(Reason.NOT_PERMITTED, "the company restricts its own shares")
         present = restriction_of(books, operation.asset)
@@ -99,8 +99,8 @@ class RestrictTransfersRule(_ChangeOfTerms):
                 bad_restriction (naming the term), transfer_restricted (during an agreed drag-along), asset_is_pooled
     """
 
-    def execute(self, books: Books, operation: RestrictTransfers, place: BlockContext) -> None:
-        asset, present = operation.asset, self._require_consent(books, operation, place)
+    def execute(self, books: Books, operation: RestrictTransfers, block: BlockContext) -> None:
+        asset, present = operation.asset, self._require_consent(books, operation, block)
         issuer = require_asset(books, asset).issuer
         company = holder_of(books, issuer)
         founders = tuple(sorted({holder_of(books, each) for each in operation.founders}))
@@ -109,9 +109,9 @@ class RestrictTransfersRule(_ChangeOfTerms):
         if present is None:
             require_unpooled(books, asset, "transfer restrictions")
             _require_unattached(books, asset)
-            if place.has(Gate.SEGREGATED_ASSETS):
-                _require_unsegregated(books, place, asset)
-            books.put(RestrictedShare, RestrictedShare.key(asset), RestrictedShare(issuer, place.time_ms))
+            if block.has(Gate.SEGREGATED_ASSETS):
+                _require_unsegregated(books, block, asset)
+            books.put(RestrictedShare, RestrictedShare.key(asset), RestrictedShare(issuer, block.time_ms))
             set_asset_flag(books, asset, AssetFlag.RESTRICTED, True)
         put_restriction(books, RestrictionRow(terms, company, operation.replaces + 1))
 
@@ -153,11 +153,11 @@ def _require_unattached(books: Books, asset: bytes) -> None:
     _require(not is_full, f"a network has at most {MAX_RESTRICTED:,} restricted shares")
 
 
-def _require_unsegregated(books: Books, place: BlockContext, asset: bytes) -> None:
+def _require_unsegregated(books: Books, block: BlockContext, asset: bytes) -> None:
     """Refuse restrictions that would strand shares in an account without keys, which cannot offer a sale."""
     for number, (key, _) in enumerate(books.rows(Holding, asset)):
         _require(number < MAX_HOLDINGS, f"the share has more than {MAX_HOLDINGS:,} holdings")
-        _require(not is_segregated(books, place, key[16:]), f"program {key[16:24].hex()} holds some shares")
+        _require(not is_segregated(books, block, key[16:]), f"program {key[16:24].hex()} holds some shares")
 
 
 class LiftRestrictionsRule(_ChangeOfTerms):
@@ -171,7 +171,7 @@ class LiftRestrictionsRule(_ChangeOfTerms):
                 transfer_restricted (during an agreed drag-along)
     """
 
-    def execute(self, books: Books, operation: LiftRestrictions, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: LiftRestrictions, block: BlockContext) -> None:
         require_restriction(books, operation.asset)
-        self._require_consent(books, operation, place)
+        self._require_consent(books, operation, block)
         delete_restriction(books, operation.asset)

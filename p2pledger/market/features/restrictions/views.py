@@ -161,7 +161,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the decisions that sales and drag-alongs ask of these accounts."""
     for identifier in sales_concerning(read.books, accounts, _MAX_SALES):
         row = require_sale(read.books, identifier)
-        if read.place.time_ms < row.due_ms:
+        if read.block.time_ms < row.due_ms:
             shares = f"{amount_text(row.quantity, read.decimals(row.asset))} {read.labels.asset(row.asset)}"
             terms = f"{shares} at {_price(read, row.price, row.money)} {asset_text(row.money)}"
             if row.is_drag:

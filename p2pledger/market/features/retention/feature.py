@@ -32,7 +32,7 @@ def _expired_ms(books: Books, key: bytes, page: RetiredIds) -> int | None:
     return LONG_AGO_MS if _unexpired(books, page) != page.entries else None
 
 
-def _forget_expired(books: Books, place: BlockContext, key: bytes, page: RetiredIds) -> int:
+def _forget_expired(books: Books, block: BlockContext, key: bytes, page: RetiredIds) -> int:
     entries = _unexpired(books, page)
     books.put(RetiredIds, key, RetiredIds(entries) if entries else None)
     return PAGE_COST
@@ -49,9 +49,9 @@ def _outdated_ms(books: Books, key: bytes, sighting: Sighting) -> int | None:
     return LONG_AGO_MS if value is None or sighting_key(sighting.row_table, sighting.row_key, value) != key else None
 
 
-def _forget_sighting(books: Books, place: BlockContext, key: bytes, sighting: Sighting) -> int:
+def _forget_sighting(books: Books, block: BlockContext, key: bytes, sighting: Sighting) -> int:
     if _becomes_cancellation(books, sighting) and (row := books.row(InstructionRow, sighting.row_key)) is not None:
-        list_cancellation(books, place, sighting.row_key, row.trade_day, sighting.time_ms)
+        list_cancellation(books, block, sighting.row_key, row.trade_day, sighting.time_ms)
     books.put(Sighting, key, None)
     return 1
 

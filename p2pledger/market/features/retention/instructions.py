@@ -91,7 +91,7 @@ def _finished_ms(books: Books, key: bytes, row: InstructionRow) -> int | None:
     return LONG_AGO_MS if principal.pair == key and row.legs_digest == principal.legs_digest else None
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, cancelled_ms: int = 0) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, row: InstructionRow, cancelled_ms: int = 0) -> int:
     """Retire an instruction unless something still needs it, and return the cost against the sweep's budget.
 
     Each row costs less if the compiled core could retire the instruction.
@@ -117,33 +117,33 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, 
     for part in (part_id(key, number + 1) for number in range(min(pieces.parts, _MAX_PARTS_ALONG))):
         settled = books.row(InstructionRow, part)
         if settled is not None and not _has_claims(books, part, settled):
-            count += _delete(books, place, part, Remnant(settled.pair, settled.trade_day))
+            count += _delete(books, block, part, Remnant(settled.pair, settled.trade_day))
     remnant = Remnant(row.pair + row.links, row.trade_day, pieces.parts + pieces.allocations, sides)
     if books.row(MatchingUpgrade, MatchingUpgrade.key()):  # The core's sweep knows rules version 8 by this row.
         for half in (key, *row.followers):
-            _remember_own_reference(books, place, half)
-    return unit * (count + _delete(books, place, key, remnant))
+            _remember_own_reference(books, block, half)
+    return unit * (count + _delete(books, block, key, remnant))
 
 
-def _remember_own_reference(books: Books, place: BlockContext, identifier: bytes) -> None:
+def _remember_own_reference(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Keep a matched side's own reference for the duplicate window, unless its identifier follows from that."""
     side = require_instruction(books, identifier)
     if side.own_reference and side.matched is Matched.MATCHED:
         if identifier != derived_identifier(side.by, side.own_reference):
             subject = own_reference_subject(holder_of(books, side.by), 0, side.own_reference)
-            remember(books, place, subject, side.trade_day)
+            remember(books, block, subject, side.trade_day)
 
 
 def _cancelled_ms(books: Books, key: bytes, row: Cancellation) -> int:
     return max(LONG_AGO_MS, int.from_bytes(key[1:9]))
 
 
-def _retire_cancelled(books: Books, place: BlockContext, key: bytes, listed: Cancellation) -> int:
+def _retire_cancelled(books: Books, block: BlockContext, key: bytes, listed: Cancellation) -> int:
     """Retire a listed instruction with its ``Cancellation``. A pass over the table may have retired it already."""
     identifier, cost = key[9:41], 1
     row = books.row(InstructionRow, identifier)
     if row is not None and row.trade_day == listed.trade_day and _finished_ms(books, identifier, row) == 0:
-        cost = _retire(books, place, identifier, row, _cancelled_ms(books, key, listed)) // ROW_COST
+        cost = _retire(books, block, identifier, row, _cancelled_ms(books, key, listed)) // ROW_COST
         if _exists(books, identifier):
             return cost
     books.put(Cancellation, key, None)
@@ -180,14 +180,14 @@ def _sides_of(books: Books, key: bytes, row: InstructionRow) -> tuple[bytes, ...
     return tuple(sorted({side_id(key, account) for leg in legs for account in (leg.giver, leg.taker)}))
 
 
-def _delete(books: Books, place: BlockContext, key: bytes, remnant: Remnant) -> int:
+def _delete(books: Books, block: BlockContext, key: bytes, remnant: Remnant) -> int:
     """Delete both halves and a first batch of their dependants. Return the number of rows."""
     halves = [key, *split_identifiers(remnant.pair)]
     for half in halves:
         books.put(InstructionRow, half, None)
     books.put(Pieces, Pieces.key(key), None)
     books.put(PieceOf, PieceOf.key(key), None)
-    return len(halves) + _clear(books, place, Remnant.key(key), remnant)
+    return len(halves) + _clear(books, block, Remnant.key(key), remnant)
 
 
 def _delete_rows(books: Books, kind: type[LegRow | AffirmationRow], identifier: bytes, limit: int) -> int:
@@ -197,7 +197,7 @@ def _delete_rows(books: Books, kind: type[LegRow | AffirmationRow], identifier: 
     return len(keys)
 
 
-def _clear(books: Books, place: BlockContext, key: bytes, remnant: Remnant) -> int:
+def _clear(books: Books, block: BlockContext, key: bytes, remnant: Remnant) -> int:
     """Delete a batch of a retired instruction's rows.
 
     The period in which its identifier cannot be reused (the duplicate window) starts to run only when none of its rows
@@ -215,7 +215,7 @@ def _clear(books: Books, place: BlockContext, key: bytes, remnant: Remnant) -> i
     is_done = count < _BATCH and not pieces and not sides
     books.put(Remnant, key, None if is_done else replace(remnant, pieces=pieces, sides=sides))
     for half in halves:
-        remember(books, place, half, remnant.trade_day if is_done else LAST_DAY)
+        remember(books, block, half, remnant.trade_day if is_done else LAST_DAY)
     return count + len(halves) + len(remnant.sides)
 
 
@@ -232,7 +232,7 @@ def _unmarked_ms(books: Books, key: bytes, row: Pieces) -> int | None:
     return LONG_AGO_MS if _is_unmarked(books, key[1:33], row.parts + row.allocations) else None
 
 
-def _mark_pieces(books: Books, place: BlockContext, key: bytes, row: Pieces) -> int:
+def _mark_pieces(books: Books, block: BlockContext, key: bytes, row: Pieces) -> int:
     """Link an instruction's next parts and allocations to it, and return their number.
 
     The sweep runs this before they can retire.

@@ -96,15 +96,15 @@ def _due_ms(books: Books, key: bytes, horizon: Horizon) -> int | None:
     return LONG_AGO_MS if is_due else None
 
 
-def _advance(books: Books, place: BlockContext, key: bytes, horizon: Horizon) -> int:
+def _advance(books: Books, block: BlockContext, key: bytes, horizon: Horizon) -> int:
     """Start a survey, or read the next rows of one kind. Return the cost."""
     survey, result = books.row(Survey, Survey.key()), needed(books)
     if survey is None or survey.is_complete:
-        day = max(result.limit_day, min(horizon.day, place.time_ms // DAY_MS - LOOKBACK_DAYS))
+        day = max(result.limit_day, min(horizon.day, block.time_ms // DAY_MS - LOOKBACK_DAYS))
         books.put(Needed, Needed.key(), replace(result, limit_day=day))
         books.put(Survey, Survey.key(), Survey(horizon.day, day=day))
         return 1
-    survey, cost = _read(books, place, survey)
+    survey, cost = _read(books, block, survey)
     if survey.is_complete:
         books.put(Needed, Needed.key(), replace(result, day=survey.day, earlier=survey.earlier))
         survey = replace(survey, earlier=())
@@ -112,14 +112,14 @@ def _advance(books: Books, place: BlockContext, key: bytes, horizon: Horizon) ->
     return cost
 
 
-def _read(books: Books, place: BlockContext, survey: Survey) -> tuple[Survey, int]:
+def _read(books: Books, block: BlockContext, survey: Survey) -> tuple[Survey, int]:
     kind, needs_of, row_cost = _READERS[survey.reader]
     days = {EVERY_SUBJECT: survey.day} | {need.subject: need.day for need in survey.earlier}
     is_skipped = kind is InstructionRow and not any(books.rows(ActionOf))  # They are many, and need only actions.
     cost, reader, after = 0, survey.reader + 1, b""
     for key, row in () if is_skipped else books.rows(kind, after=survey.after or None):
         cost += row_cost
-        for need in needs_of(books, place, key, row):
+        for need in needs_of(books, block, key, row):
             cost += 1
             if need.day < min(days.get(need.subject, survey.day), days[EVERY_SUBJECT]):
                 has_room = need.subject in days or len(days) <= _MAX_SUBJECTS

@@ -39,7 +39,7 @@ def _finished_ms(books: Books, key: bytes, entry: NoteEntry) -> int | None:
     return 0 if row is not None and _number(key) < row.included else None
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, entry: NoteEntry) -> int:
+def _retire(books: Books, block: BlockContext, key: bytes, entry: NoteEntry) -> int:
     books.put(NoteEntry, key, None)
     if not entry.is_issue:
         books.put(RedeemedNote, RedeemedNote.key(key[1:33], entry.note), None)
@@ -52,7 +52,7 @@ def _dismissed_ms(books: Books, key: bytes, mintette: MintetteRow) -> int | None
     return 0 if row is not None and not row.mintettes else None
 
 
-def _forget(books: Books, place: BlockContext, key: bytes, mintette: MintetteRow) -> int:
+def _forget(books: Books, block: BlockContext, key: bytes, mintette: MintetteRow) -> int:
     books.put(MintetteRow, key, None)
     return 1
 

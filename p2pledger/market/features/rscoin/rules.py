@@ -55,8 +55,8 @@ from p2pledger.primitives.text.dates import DAY_MS
 _LISTED_EXPULSIONS: Final = SHARD_SIZE * MAX_SHARDS
 
 
-def _require_scheme(books: Books, place: BlockContext, asset: bytes) -> tuple[bytes, Scheme]:
-    scheme = scheme_id(place.spec.network_id, asset)
+def _require_scheme(books: Books, block: BlockContext, asset: bytes) -> tuple[bytes, Scheme]:
+    scheme = scheme_id(block.spec.network_id, asset)
     row = books.row(Scheme, Scheme.key(scheme))
     if row is None or not row.mintettes:
         raise Refused(Reason.NO_RSCOIN)
@@ -91,11 +91,11 @@ class OpenRscoinPeriodRule:
     def must_sign(self, books: Books, operation: OpenRscoinPeriod) -> Iterator[bytes]:
         yield operation.central_bank
 
-    def execute(self, books: Books, operation: OpenRscoinPeriod, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: OpenRscoinPeriod, block: BlockContext) -> None:
         bank, asset = operation.central_bank, operation.asset
-        permissions.require(books, place, bank, operation.code, asset=asset)
+        permissions.require(books, block, bank, operation.code, asset=asset)
         require_money(books, asset, MoneyKind.BASE)
-        scheme = scheme_id(place.spec.network_id, asset)
+        scheme = scheme_id(block.spec.network_id, asset)
         row = books.row(Scheme, Scheme.key(scheme)) or Scheme(asset, require_asset(books, asset).issuer)
         if bank != row.central_bank:
             raise Refused(Reason.NOT_PERMITTED, "the issuer of the money opens periods")
@@ -121,8 +121,8 @@ class OpenRscoinPeriodRule:
             raise Refused(Reason.UNBACKED_NOTES)
         if operation.cover:
             route = bank, FREE_SPOT, bank, reserve_spot(scheme)
-            move(books, place, Movement(asset, *route, operation.cover, Cause.OWNER, operation.code))
-        row = replace(row, period=operation.period, opened_ms=place.time_ms, mintettes=operation.mintettes)
+            move(books, block, Movement(asset, *route, operation.cover, Cause.OWNER, operation.code))
+        row = replace(row, period=operation.period, opened_ms=block.time_ms, mintettes=operation.mintettes)
         row = replace(row, roots=operation.roots, total=operation.total, included=operation.entries, included_flow=flow)
         books.put(Scheme, Scheme.key(scheme), row)
 
@@ -140,15 +140,15 @@ class IssueRscoinRule:
     def must_sign(self, books: Books, operation: IssueRscoin) -> Iterator[bytes]:
         yield operation.source
 
-    def execute(self, books: Books, operation: IssueRscoin, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: IssueRscoin, block: BlockContext) -> None:
         source, asset, amount = operation.source, operation.asset, operation.amount
-        permissions.require(books, place, source, operation.code, asset=asset, amount=amount)
-        scheme, row = _require_scheme(books, place, asset)
+        permissions.require(books, block, source, operation.code, asset=asset, amount=amount)
+        scheme, row = _require_scheme(books, block, asset)
         if row.ends_ms:
             raise Refused(Reason.RSCOIN_ENDING)
         require_unexpelled(books, [row.central_bank])
         route = source, FREE_SPOT, row.central_bank, reserve_spot(scheme)
-        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code))
+        move(books, block, Movement(asset, *route, amount, Cause.OWNER, operation.code))
         _enter(books, scheme, row, Note(issued_note_id(scheme, row.entries), operation.owner, amount), is_issue=True)
 
 
@@ -166,17 +166,17 @@ class RedeemRscoinRule:
     def must_sign(self, books: Books, operation: RedeemRscoin) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: RedeemRscoin, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: RedeemRscoin, block: BlockContext) -> None:
         account, asset, amount = operation.account, operation.asset, operation.amount
-        permissions.require(books, place, account, operation.code, asset=asset, amount=amount)
-        scheme, row = _require_scheme(books, place, asset)
+        permissions.require(books, block, account, operation.code, asset=asset, amount=amount)
+        scheme, row = _require_scheme(books, block, asset)
         note, key = Note(operation.note, operation.owner, amount, account), RedeemedNote.key(scheme, operation.note)
         if books.row(RedeemedNote, key) is not None:
             raise Refused(Reason.NOTE_REDEEMED)
         root = row.roots[shard_of(note.id, len(row.roots))]
         if note.is_spendable or not root.includes(note, operation.index, operation.path):
             raise Refused(Reason.UNPROVEN_NOTE)
-        pay_or_owe(books, place, redemption_of(scheme, row, account, amount), scheme)
+        pay_or_owe(books, block, redemption_of(scheme, row, account, amount), scheme)
         books.put(RedeemedNote, key, RedeemedNote(row.entries))
         _enter(books, scheme, row, note, is_issue=False)
 
@@ -195,9 +195,9 @@ class ExpelMintetteRule:
     def must_sign(self, books: Books, operation: ExpelMintette) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ExpelMintette, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
-        scheme, row = _require_scheme(books, place, operation.asset)
+    def execute(self, books: Books, operation: ExpelMintette, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code, asset=operation.asset)
+        scheme, row = _require_scheme(books, block, operation.asset)
         mintette, key = operation.mintette, MintetteRow.key(scheme, operation.mintette)
         named = books.row(MintetteRow, key)
         if named is None or named.offence:
@@ -225,20 +225,20 @@ class EndRscoinRule:
     def must_sign(self, books: Books, operation: EndRscoin) -> Iterator[bytes]:
         yield operation.central_bank
 
-    def execute(self, books: Books, operation: EndRscoin, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: EndRscoin, block: BlockContext) -> None:
         bank, asset = operation.central_bank, operation.asset
-        permissions.require(books, place, bank, operation.code, asset=asset)
-        scheme, row = _require_scheme(books, place, asset)
+        permissions.require(books, block, bank, operation.code, asset=asset)
+        scheme, row = _require_scheme(books, block, asset)
         if bank != row.central_bank:
             raise Refused(Reason.NOT_PERMITTED, "the issuer of the money ends its notes")
         if left := row.notes_at(row.flow):
             if not row.ends_ms:
-                books.put(Scheme, Scheme.key(scheme), replace(row, ends_ms=place.time_ms + NOTICE_MS))
+                books.put(Scheme, Scheme.key(scheme), replace(row, ends_ms=block.time_ms + NOTICE_MS))
                 return
-            if place.time_ms < max(row.ends_ms, resumed_ms(books) + DAY_MS if is_hit(books, row.ends_ms) else 0):
+            if block.time_ms < max(row.ends_ms, resumed_ms(books) + DAY_MS if is_hit(books, row.ends_ms) else 0):
                 raise Refused(Reason.NOTES_OUTSTANDING)
             route = bank, reserve_spot(scheme), bank, FREE_SPOT
-            move(books, place, Movement(asset, *route, left, Cause.RETURN, operation.code))
+            move(books, block, Movement(asset, *route, left, Cause.RETURN, operation.code))
         ended = Scheme(asset, bank, row.period, entries=row.entries, included=row.entries)
         books.put(Scheme, Scheme.key(scheme), ended)
 

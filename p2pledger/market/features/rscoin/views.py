@@ -30,7 +30,7 @@ from p2pledger.primitives.responses.views import TaskLine
 
 
 def _scheme(read: Reading, fields: Fields) -> tuple[bytes, Scheme]:
-    scheme = scheme_id(read.place.spec.network_id, fields.binary("asset", 16))
+    scheme = scheme_id(read.block.spec.network_id, fields.binary("asset", 16))
     row = read.books.row(Scheme, Scheme.key(scheme))
     if row is None:
         raise NoView("no_rscoin", "the central bank has opened no RSCoin period for this money")
@@ -76,7 +76,7 @@ def rscoin_redemption(read: Reading, fields: Fields) -> RscoinRedemption:
     read.scope.require("the redemptions of", [account])
     if account != row.central_bank:
         try:
-            require_movable(read.books, read.place, redemption_of(scheme, row, account, amount), has_prior_right=True)
+            require_movable(read.books, read.block, redemption_of(scheme, row, account, amount), has_prior_right=True)
         except Refused as refusal:
             return RscoinRedemption(refusal.reason.title, refusal.rule)
     return RscoinRedemption("", "")

@@ -45,7 +45,7 @@ _MAX_SHARES: Final = 256
 """The most allocations among which one operation shares charges. Only allocations of allocations can exceed it."""
 
 
-def add_charges(books: Books, place: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
+def add_charges(books: Books, block: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
     """Add charges to the principal instruction ``identifier``, and pay or owe them if they have fallen due.
 
     It writes the instruction's row, so the caller must read that again. The payers must have agreed.
@@ -53,11 +53,11 @@ def add_charges(books: Books, place: BlockContext, identifier: bytes, charges: S
     if charges:
         added = [replace(each, is_charge=True) for each in charges]
         _append(books, identifier, added)
-        _collect(books, place, identifier, added)
+        _collect(books, block, identifier, added)
 
 
 def require_permitted_charges(
-    books: Books, place: BlockContext, sender: bytes, legs: Sequence[LegRow], charges: Iterable[LegRow]
+    books: Books, block: BlockContext, sender: bytes, legs: Sequence[LegRow], charges: Iterable[LegRow]
 ) -> None:
     """Refuse the charges of an instruction that its sender may not instruct, counted as settlement counts its legs.
 
@@ -65,21 +65,21 @@ def require_permitted_charges(
     """
     for money in dict.fromkeys(charge.asset for charge in charges):
         total = sum(leg.amount for leg in legs if leg.asset == money)
-        permissions.require(books, place, sender, Instruct.code, asset=money, amount=total)
+        permissions.require(books, block, sender, Instruct.code, asset=money, amount=total)
 
 
-def collect_added_charges(books: Books, place: BlockContext, identifier: bytes) -> None:
+def collect_added_charges(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Pay, owe or pass on the added charges of a trade that has just been cancelled or replaced."""
     if charges := require_instruction(books, identifier).added_charges:
-        _collect(books, place, identifier, charges)
+        _collect(books, block, identifier, charges)
 
 
-def note_replacements(books: Books, place: BlockContext, block: bytes, trades: Mapping[bytes, bytes]) -> None:
+def note_replacements(books: Books, block: BlockContext, block_trade: bytes, trades: Mapping[bytes, bytes]) -> None:
     """Record the firms' own trades that replace allocations of a block, by allocation. They take over its shares."""
     if trades:
         replacements = tuple(allocation + trade for allocation, trade in trades.items())
-        books.put(Pieces, Pieces.key(block), replace(_pieces_of(books, block), replacements=replacements))
-        collect_added_charges(books, place, block)
+        books.put(Pieces, Pieces.key(block_trade), replace(_pieces_of(books, block_trade), replacements=replacements))
+        collect_added_charges(books, block, block_trade)
 
 
 def _append(books: Books, identifier: bytes, charges: Sequence[LegRow]) -> None:
@@ -91,11 +91,11 @@ def _pieces_of(books: Books, identifier: bytes) -> Pieces:
     return books.row(Pieces, Pieces.key(identifier)) or Pieces()
 
 
-def _collect(books: Books, place: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
+def _collect(books: Books, block: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
     if _pieces_of(books, identifier).shares:
-        _share_out(books, place, identifier)
+        _share_out(books, block, identifier)
     elif _have_fallen_due(books, identifier):
-        pay_or_owe_charges(books, place, identifier, charges)
+        pay_or_owe_charges(books, block, identifier, charges)
 
 
 def _have_fallen_due(books: Books, identifier: bytes) -> bool:
@@ -103,12 +103,12 @@ def _have_fallen_due(books: Books, identifier: bytes) -> bool:
     return not row.is_open and (row.settlement is Settlement.SETTLED or row.rule in REPLACED or pieces.parts > 0)
 
 
-def _share_out(books: Books, place: BlockContext, block: bytes) -> None:
+def _share_out(books: Books, block: BlockContext, block_trade: bytes) -> None:
     """Add to each allocation of a block what it lacks of its share of the block's charges.
 
     The shares that are due already become obligations, since there may be many, and their collection is paced.
     """
-    blocks, room = [block], _MAX_SHARES - len(_pieces_of(books, block).shares)
+    blocks, room = [block_trade], _MAX_SHARES - len(_pieces_of(books, block_trade).shares)
     for each in blocks:
         for trade, shares in _shares_of(books, each):
             if books.row(InstructionRow, trade) is None or not (lacking := _lacking(books, trade, shares)):
@@ -119,7 +119,7 @@ def _share_out(books: Books, place: BlockContext, block: bytes) -> None:
                 room -= count
             elif _have_fallen_due(books, trade):
                 for charge in lacking:
-                    owe_charge(books, place, trade, charge, charge.amount)
+                    owe_charge(books, block, trade, charge, charge.amount)
 
 
 def _shares_of(books: Books, block: bytes) -> Iterator[tuple[bytes, list[LegRow]]]:
@@ -162,33 +162,33 @@ def _lacking(books: Books, trade: bytes, charges: Iterable[LegRow]) -> list[LegR
     return lacking
 
 
-def pay_or_owe_charges(books: Books, place: BlockContext, identifier: bytes, charges: Iterable[LegRow]) -> None:
+def pay_or_owe_charges(books: Books, block: BlockContext, identifier: bytes, charges: Iterable[LegRow]) -> None:
     """Pay a trade's charges in order, as far as their payers' free units and the guards allow, and owe the rest."""
     for charge in charges:
-        owe_charge(books, place, identifier, charge, charge.amount - _pay_charge(books, place, identifier, charge))
+        owe_charge(books, block, identifier, charge, charge.amount - _pay_charge(books, block, identifier, charge))
 
 
-def owe_charge(books: Books, place: BlockContext, identifier: bytes, charge: LegRow, amount: int) -> None:
+def owe_charge(books: Books, block: BlockContext, identifier: bytes, charge: LegRow, amount: int) -> None:
     """Record the unpaid part of a trade's charge as an obligation."""
-    owe(books, place, charge.giver, charge.taker, charge.asset, amount, DebtCause.CHARGE, identifier)
+    owe(books, block, charge.giver, charge.taker, charge.asset, amount, DebtCause.CHARGE, identifier)
 
 
-def _pay_charge(books: Books, place: BlockContext, identifier: bytes, charge: LegRow) -> int:
+def _pay_charge(books: Books, block: BlockContext, identifier: bytes, charge: LegRow) -> int:
     """Pay as much of a charge as possible, and return that amount.
 
     The money passes through the bucket SETTLING under the trade's identifier, so that statements can name the trade.
     """
     payer, payee, money = charge.giver, charge.taker, charge.asset
-    amount = min(charge.amount, usable_units(books, place, payer, money))
+    amount = min(charge.amount, usable_units(books, block, payer, money))
     if not amount or payer == payee:
         return 0
     spot, mark = Spot(Bucket.SETTLING, identifier), books.savepoint()
     payment = Movement(money, payer, spot, payee, FREE_SPOT, amount, Cause.OWNER, 0)
     try:
-        move(books, place, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, 0))
-        ask_guards(books, place, payment, payee)
+        move(books, block, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, 0))
+        ask_guards(books, block, payment, payee)
         holders.promise(books, money, payee, amount)
-        move(books, place, replace(payment, cause=Cause.SETTLEMENT))
+        move(books, block, replace(payment, cause=Cause.SETTLEMENT))
     except Refused:
         books.roll_back_to(mark)
         return 0

@@ -125,9 +125,9 @@ def has_authorised(books: Books, venue: bytes, account: bytes) -> bool:
     return row is not None and row.affirmed
 
 
-def names_defaulter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def names_defaulter(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Return whether an account that delivers or receives in an instruction has defaulted in its market."""
-    market = market_of(books, row.calendar) if place.has(Gate.NO_TRADES_AFTER_DEFAULT) else None
+    market = market_of(books, row.calendar) if block.has(Gate.NO_TRADES_AFTER_DEFAULT) else None
     if market is None:
         return False
     accounts = {account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)}
@@ -161,22 +161,22 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow, *, with_a
 
 
 def match_instruction(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
 ) -> None:
     """Mark an instruction as matched, and schedule its settlement. ``last`` is the side that came last, if any."""
-    use_limits(books, identifier, row, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
+    use_limits(books, identifier, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
     calendar = require_calendar(books, row.calendar)
-    place.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
+    block.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
     row = moved_on(books, row)
     is_ready = row.affirmed == row.participants and not row.holds
-    due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms, place.rules_version, is_ready=is_ready)
+    due_ms = first_attempt_ms(books, calendar, row.effective_day, block.time_ms, block.rules_version, is_ready=is_ready)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
-    reason = waiting_reason(calendar, row, place.time_ms)
+    reason = waiting_reason(calendar, row, block.time_ms)
     put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule="", firms=b""))
-    note_agreement(books, place, identifier, require_instruction(books, identifier), last)
-    if place.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
+    note_agreement(books, block, identifier, require_instruction(books, identifier), last)
+    if block.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
-    if place.has(Gate.PLACE_OF_TRADE) and (key := subject_of(books, identifier, row)):
+    if block.has(Gate.PLACE_OF_TRADE) and (key := subject_of(books, identifier, row)):
         list_by_terms(books, key, identifier, row)
 
 
@@ -189,7 +189,7 @@ def is_live(books: Books, identifier: bytes, trade: InstructionRow) -> bool:
 
 
 def wait_for_counterpart(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, neighbour: tuple[bytes, str] | None
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, neighbour: tuple[bytes, str] | None
 ) -> None:
     """Write an instruction that stays unmatched. It and its nearest ``neighbour`` get the reason why they differ."""
     reason = IsoReason.CMIS
@@ -197,24 +197,24 @@ def wait_for_counterpart(
         other, text = neighbour
         reason = IsoReason(text)
         other_row = require_instruction(books, other)
-        place.effort.is_unusual |= bool(other_row.transformed_ms)
+        block.effort.is_unusual |= bool(other_row.transformed_ms)
         books.put(InstructionRow, other, replace(other_row, reason=reason))
     put_instruction(books, identifier, replace(row, reason=reason))
 
 
 def match_if_all_agree(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
 ) -> None:
     """Match an instruction if all participants have affirmed. Write its row in any case."""
     if row.affirmed == row.participants:
-        match_instruction(books, place, identifier, row, last)
+        match_instruction(books, block, identifier, row, last)
     else:
         put_instruction(books, identifier, replace(row, reason=IsoReason.NMAT))
 
 
 def merge_pair(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     principal: bytes,
     head: InstructionRow,
     follower: bytes,
@@ -222,7 +222,7 @@ def merge_pair(
     last: bytes,
 ) -> None:
     """Make one of two matching instructions follow the other, and match them. ``last`` answers for a late match."""
-    by_firm = place.has(Gate.FIRMS_MATCH)
+    by_firm = block.has(Gate.FIRMS_MATCH)
     tail = with_due(books, follower, tail, None, 0)
     same_legs = head.legs_digest == tail.legs_digest
     for account, said in list(participants_of(books, follower)):
@@ -232,24 +232,24 @@ def merge_pair(
         head = carry(books, principal, head, account, AffirmationRow(agrees, said.held))
     books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
     calendar = require_calendar(books, head.calendar)
-    place.effort.is_unusual |= bool(head.transformed_ms or tail.transformed_ms)
-    place.effort.is_unusual |= calendar.closed_day(head.effective_day) is not None
+    block.effort.is_unusual |= bool(head.transformed_ms or tail.transformed_ms)
+    block.effort.is_unusual |= calendar.closed_day(head.effective_day) is not None
     head = moved_on(books, head)
     day = max(head.effective_day, tail.effective_day)
     head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
-    if may_match_late(place, head):
-        head = with_missed_transformations(books, place, principal, head)
-    match_instruction(books, place, principal, head, last)
+    if may_match_late(block, head):
+        head = with_missed_transformations(books, block, principal, head)
+    match_instruction(books, block, principal, head, last)
 
 
-def require_able_to_trade(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def require_able_to_trade(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Refuse if one of an instruction's accounts was expelled or has defaulted while it waited.
 
     The checks of its counterpart cover only the accounts that the counterpart names.
     """
     accounts = [account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)]
     require_unexpelled(books, [row.by, *accounts])
-    if names_defaulter(books, place, identifier, row):
+    if names_defaulter(books, block, identifier, row):
         raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
 
 
@@ -282,16 +282,16 @@ def carry(books: Books, identifier: bytes, row: InstructionRow, account: bytes, 
     )
 
 
-def end_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def end_fail(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Take a trade out of the queue before it is cancelled or replaced. The penalties of its past days stand."""
-    if place.has(Gate.PENALTIES_BY_DATE):
-        keep_past_penalties(books, place, identifier, row)
-    leave_queue(books, place, identifier)
+    if block.has(Gate.PENALTIES_BY_DATE):
+        keep_past_penalties(books, block, identifier, row)
+    leave_queue(books, block, identifier)
 
 
 def terminate(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     processing: Processing,
@@ -299,12 +299,12 @@ def terminate(
     rule: str = "",
 ) -> None:
     """Cancel or reject an instruction for good, and start its retention period."""
-    if place.has(Gate.FIRMS_MATCH) and books.row(Pieces, Pieces.key(identifier)) is None:
+    if block.has(Gate.FIRMS_MATCH) and books.row(Pieces, Pieces.key(identifier)) is None:
         unlist(books, identifier, row)
-    end_fail(books, place, identifier, row)
+    end_fail(books, block, identifier, row)
     close(books, identifier, row, processing, reason, rule)
-    list_cancellation(books, place, identifier, row.trade_day)
-    collect_added_charges(books, place, identifier)
+    list_cancellation(books, block, identifier, row.trade_day)
+    collect_added_charges(books, block, identifier)
 
 
 def close(
@@ -326,28 +326,28 @@ def close(
     )
 
 
-def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_instruction(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: cancels an instruction that is not matched in time, or rejects one that lacks legs."""
     row = books.row(InstructionRow, reference)
-    if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, place, reference, row):
+    if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, block, reference, row):
         return 1
-    if place.has(Gate.NO_FAULT_NO_PENALTY):
+    if block.has(Gate.NO_FAULT_NO_PENALTY):
         # A late first run has noted its own delay, which may have been a backlog.
         was_late = row.due_ms - row.expires_ms > MIN_PAUSE_MS
-        note_delay(books, place, row.calendar, row.due_ms if was_late else row.expires_ms)
+        note_delay(books, block, row.calendar, row.due_ms if was_late else row.expires_ms)
         later = extended(books, row)
         # This block may have been proposed during an outage. Only the time of the next one shows that.
-        if later.expires_ms >= place.time_ms or row.due_ms == row.expires_ms + 1:
-            due_ms = max(later.expires_ms, place.time_ms) + 1
+        if later.expires_ms >= block.time_ms or row.due_ms == row.expires_ms + 1:
+            due_ms = max(later.expires_ms, block.time_ms) + 1
             put_instruction(books, reference, with_due(books, reference, later, DueKind.INSTRUCTION_EXPIRY, due_ms))
             return 1
-    close_unmatched(books, place, reference, row)
-    return max(1, row.legs_there) if place.has(Gate.UNMATCHED_WAIT_IS_LIMITED) else 1
+    close_unmatched(books, block, reference, row)
+    return max(1, row.legs_there) if block.has(Gate.UNMATCHED_WAIT_IS_LIMITED) else 1
 
 
-def close_unmatched(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def close_unmatched(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """End an instruction whose time to be completed and matched is over."""
     if row.processing is Processing.PENDING:
-        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.LATE)
+        terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.LATE)
     else:
-        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")
+        terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")

@@ -19,7 +19,7 @@ from p2pledger.primitives.reasons import Reason
 
 
 def barred_side(
-    books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow], refusal: Refused
+    books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[LegRow], refusal: Refused
 ) -> bytes:
     """Return the account whose own lack has caused a refusal; empty if there is none."""
     if refusal.reason is Reason.INELIGIBLE and isinstance(refusal, LegRefused):
@@ -30,15 +30,15 @@ def barred_side(
     consents = describe_instruction(row, legs).sides(books)
     for leg in principal_legs(legs):
         for side, other in (leg.giver, leg.taker), (leg.taker, leg.giver):
-            if side in consents and not _is_permitted(books, place, side, consents[side], leg):
-                if _is_permitted(books, place, other, consents[side], leg):
+            if side in consents and not _is_permitted(books, block, side, consents[side], leg):
+                if _is_permitted(books, block, other, consents[side], leg):
                     return side
     return b""
 
 
-def _is_permitted(books: Books, place: BlockContext, account: bytes, operation: int, leg: LegRow) -> bool:
+def _is_permitted(books: Books, block: BlockContext, account: bytes, operation: int, leg: LegRow) -> bool:
     try:
-        permissions.require_side(books, place, account, operation, leg.asset, leg.amount)
+        permissions.require_side(books, block, account, operation, leg.asset, leg.amount)
     except Refused:
         return False
     return True

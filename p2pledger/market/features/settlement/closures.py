@@ -47,13 +47,13 @@ def moved_on(books: Books, row: InstructionRow) -> InstructionRow:
     )
 
 
-def is_postponed(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def is_postponed(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """If a matched instruction is due on a closed day, reschedule it for the next business day and return True.
 
     Its present task has already left the queue.
     """
     later = foreseen(books, row)
-    if later.due_ms == row.due_ms or later.due_ms <= place.time_ms:
+    if later.due_ms == row.due_ms or later.due_ms <= block.time_ms:
         return False
     schedule(books, later.due_ms, DueKind(later.due_kind), identifier)
     put_instruction(books, identifier, later)
@@ -84,7 +84,7 @@ def foreseen(books: Books, row: InstructionRow) -> InstructionRow:
     )
 
 
-def has_more_time(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def has_more_time(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """If an unmatched instruction's last day is closed, postpone its expiry and return True."""
     calendar = require_calendar(books, row.calendar)
     if not calendar.closed_days:
@@ -92,7 +92,7 @@ def has_more_time(books: Books, place: BlockContext, identifier: bytes, row: Ins
     last = calendar.day_of(row.expires_ms)
     if calendar.closed_day(last) is not None:
         row = replace(row, expires_ms=calendar.cut_off_ms(calendar.business_day_from(last)))
-    if row.expires_ms < place.time_ms:
+    if row.expires_ms < block.time_ms:
         return False
     row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
     put_instruction(books, identifier, row)

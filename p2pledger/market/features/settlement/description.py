@@ -25,12 +25,12 @@ def describe_instruction(row: InstructionRow, legs: Sequence[LegRow]) -> Trade:
     return Trade([TradeLeg(x.giver, x.taker, x.asset, x.amount) for x in legs], consents, trade_day=row.trade_day)
 
 
-def opposing_parties(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> Callable[[bytes], bytes]:
+def opposing_parties(books: Books, block: BlockContext, legs: Sequence[LegRow]) -> Callable[[bytes], bytes]:
     """Return the function that gives the party which answers for an account's fail.
 
     That is its firm. In a trade within one firm, each customer is a party of its own.
     """
-    if place.has(Gate.FIRMS_ARE_RESPONSIBLE):
+    if block.has(Gate.FIRMS_ARE_RESPONSIBLE):
         traded = [leg for leg in legs if require_asset(books, leg.asset).kind is not AssetKind.MONEY] or legs
         if all(holder_of(books, leg.giver) == holder_of(books, leg.taker) for leg in traded):
             return partial(side_of, books)

@@ -35,17 +35,17 @@ _LEGS_PER_STEP: Final = 8
 
 
 def require_earlier_trades_covered(
-    books: Books, place: BlockContext, operation: LockInstruction, locked: InstructionRow, taken: Mapping[bytes, int]
+    books: Books, block: BlockContext, operation: LockInstruction, locked: InstructionRow, taken: Mapping[bytes, int]
 ) -> None:
     """After a lock has reserved units of these holdings, refuse if that leaves a silent deliverer short earlier."""
     agreeing = {signer_of(books, account) for account in (operation.by, *operation.agreed_by)}
     holdings = [each for each in taken if signer_of(books, each[16:]) not in agreeing]
-    owed = _earlier_deliveries(books, place, holdings, locked.effective_day)
-    if any(owed[each] and usable_units(books, place, each[16:], each[:16]) < owed[each] for each in holdings):
+    owed = _earlier_deliveries(books, block, holdings, locked.effective_day)
+    if any(owed[each] and usable_units(books, block, each[16:], each[:16]) < owed[each] for each in holdings):
         raise Refused(Reason.NOT_PERMITTED, NEEDED_EARLIER)
 
 
-def _earlier_deliveries(books: Books, place: BlockContext, holdings: Sequence[bytes], day: int) -> Counter[bytes]:
+def _earlier_deliveries(books: Books, block: BlockContext, holdings: Sequence[bytes], day: int) -> Counter[bytes]:
     """Sum the needs of these holders' agreed, unlocked trades before a day, as far as the search reaches."""
     owed, seen, steps = Counter[bytes](), set[bytes](), 0
     for identifier, row in chain(_queued_trades(books, holdings), _open_instructions(books, holdings)):
@@ -55,7 +55,7 @@ def _earlier_deliveries(books: Books, place: BlockContext, holdings: Sequence[by
         steps += cost
         if steps > MAX_STEPS:
             break
-        _charge(place, cost * SEARCH_STEP_WORK)
+        _charge(block, cost * SEARCH_STEP_WORK)
         if is_earlier:
             seen.add(identifier)
             owed.update(_expected_deliveries(books, identifier, row))
@@ -75,11 +75,11 @@ def _expected_deliveries(books: Books, identifier: bytes, row: InstructionRow) -
     return {holding: units for holding, units in needed.items() if signer_of(books, holding[16:]) not in holders}
 
 
-def _charge(place: BlockContext, work: int) -> None:
+def _charge(block: BlockContext, work: int) -> None:
     """Refuse if the search cannot be paid for. Ending it early would let the sender hide trades."""
-    if place.effort.has_room(work):
-        place.effort.add(work)
-    elif place.effort.limit:
+    if block.effort.has_room(work):
+        block.effort.add(work)
+    elif block.effort.limit:
         raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
     else:
         raise Refused(Reason.BLOCK_FULL)  # Others have spent the block's budget, so the sender tries again.

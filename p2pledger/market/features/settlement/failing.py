@@ -25,7 +25,7 @@ from p2pledger.primitives.reasons import Reason
 
 def record_failure(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     refusal: Refused,
@@ -36,29 +36,29 @@ def record_failure(
     ``removal`` is given for a gross retry of a trade that its last cycle has removed. The side that the cycle named
     then answers for any shortfall, since the other side had to fund only its net.
     """
-    obstacle = _find_obstacle(books, place, identifier, row, refusal)
+    obstacle = _find_obstacle(books, block, identifier, row, refusal)
     if isinstance(refusal, CycleRefused):
         removal = obstacle
     elif removal is not None and removal.owner and obstacle.is_shortfall:
         obstacle = replace(removal, leg=obstacle.leg)
-    review_ms = enqueue_fail(books, place, identifier, row, obstacle)
+    review_ms = enqueue_fail(books, block, identifier, row, obstacle)
     if row.is_agreed:
         put_obstacle(books, identifier, obstacle, removal)
     if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
-        note_obstacle(books, place, identifier, row, obstacle)
+        note_obstacle(books, block, identifier, row, obstacle)
     row = with_due(books, identifier, row, DueKind.RECYCLE, review_ms)
     return replace(row, reason=obstacle.reason, rule=obstacle.rule)
 
 
 def _find_obstacle(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
 ) -> Obstacle:
     reason = iso_reason_of(refusal, is_locked=row.is_locked)
     number = None if row.is_locked else unfunded_leg_of(refusal)
     if number is None and row.holds:
         return Obstacle(ObstacleKind.HOLD, reason, refusal.rule)
     if number is None:
-        owner = b"" if row.is_locked else barred_side(books, place, row, legs_of(books, identifier), refusal)
+        owner = b"" if row.is_locked else barred_side(books, block, row, legs_of(books, identifier), refusal)
         return Obstacle(ObstacleKind.RULE, reason, refusal.rule, owner=owner)
     if short_leg_of(refusal) is None:
         return Obstacle(ObstacleKind.FROZEN, reason, refusal.rule, number)

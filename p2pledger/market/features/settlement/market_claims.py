@@ -95,7 +95,7 @@ class LateLeg(PartRow):
 
 
 def note_claims(
-    books: Books, place: BlockContext, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Record the market claims that arise between the sides of a trade that settles now."""
     trade = describe_instruction(row, legs)
@@ -105,11 +105,11 @@ def note_claims(
     for index, each in enumerate([*(FormerLeg(leg, row.transformed_ms, U64_MAX) for leg in legs), *former]):
         leg, period = each.leg, (each.from_ms, each.until_ms)
         if each.redemption:
-            _pass_on_unpaid(books, place, leg, require_action(books, each.redemption))
+            _pass_on_unpaid(books, block, leg, require_action(books, each.redemption))
         if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
             continue
-        bonus = bonus_gone_ex(books, leg.asset, place.time_ms) if index < len(legs) else None
-        if bonus and bonus.terms.is_ex_on(trade.trade_day) and is_bound(books, place, leg.taker, agreed()):
+        bonus = bonus_gone_ex(books, leg.asset, block.time_ms) if index < len(legs) else None
+        if bonus and bonus.terms.is_ex_on(trade.trade_day) and is_bound(books, block, leg.taker, agreed()):
             key = MarketClaim.key(instruction, index.to_bytes(4, "big"), bonus.terms.id)
             books.put(MarketClaim, key, MarketClaim(leg.taker, leg.giver, leg.amount))
             schedule(books, require_action(books, bonus.terms.id).pay_ms, DueKind.PAY_CLAIMS, instruction)
@@ -117,30 +117,30 @@ def note_claims(
         past = books.row(ClosedActions, ClosedActions.key(leg.asset))
         if past is not None and (row.settle_day < past.due_before or trade.trade_day < past.made_before):
             days = trade.trade_day, row.settle_day
-            late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, place.time_ms, tuple(identifiers))
+            late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, block.time_ms, tuple(identifiers))
             late = replace(late, from_ms=each.from_ms, until_ms=each.until_ms)
             books.put(LateLeg, LateLeg.key(instruction, index.to_bytes(4, "big")), late)
-            schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
+            schedule(books, block.time_ms, DueKind.PAY_CLAIMS, instruction)
         for identifier in identifiers:
             action = require_action(books, identifier)
-            if not _is_in(action, *period) or not brings_claim(action, trade.trade_day, row.settle_day, place.time_ms):
+            if not _is_in(action, *period) or not brings_claim(action, trade.trade_day, row.settle_day, block.time_ms):
                 continue
-            is_bought_without = not action.is_recorded_by(place.time_ms)
+            is_bought_without = not action.is_recorded_by(block.time_ms)
             if (
                 is_bought_without
-                and place.has(Gate.CLAIMS_NEVER_LAPSE)
-                and not is_bound(books, place, leg.taker, agreed())
+                and block.has(Gate.CLAIMS_NEVER_LAPSE)
+                and not is_bound(books, block, leg.taker, agreed())
             ):
                 continue  # Anybody can deliver to any account, and must not put a debt on it that way.
             debtor, creditor = (leg.taker, leg.giver) if is_bought_without else (leg.giver, leg.taker)
             key = MarketClaim.key(instruction, index.to_bytes(4, "big"), identifier)
             books.put(MarketClaim, key, MarketClaim(debtor, creditor, leg.amount))
-            schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, instruction)
+            schedule(books, max(action.pay_ms, block.time_ms), DueKind.PAY_CLAIMS, instruction)
 
 
 def note_held_claims(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     trade: bytes,
     number: int,
     deliverer: bytes,
@@ -156,24 +156,24 @@ def note_held_claims(
     identifiers, index = open_actions_of(books, asset), number.to_bytes(4, "big")
     for identifier in identifiers:
         action = require_action(books, identifier)
-        if _is_in(action, from_ms, until_ms) and brings_claim(action, 0, 0, place.time_ms):
+        if _is_in(action, from_ms, until_ms) and brings_claim(action, 0, 0, block.time_ms):
             books.put(MarketClaim, MarketClaim.key(trade, index, identifier), MarketClaim(deliverer, receiver, units))
-            schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, trade)
-    if place.time_ms - from_ms > (EXPIRY_BUSINESS_DAYS - 2) * DAY_MS:  # Such an action may have closed since.
-        late = LateLeg(deliverer, receiver, units, asset, 0, 0, place.time_ms, tuple(identifiers))
+            schedule(books, max(action.pay_ms, block.time_ms), DueKind.PAY_CLAIMS, trade)
+    if block.time_ms - from_ms > (EXPIRY_BUSINESS_DAYS - 2) * DAY_MS:  # Such an action may have closed since.
+        late = LateLeg(deliverer, receiver, units, asset, 0, 0, block.time_ms, tuple(identifiers))
         books.put(LateLeg, LateLeg.key(trade, index), replace(late, from_ms=from_ms, until_ms=until_ms))
-        schedule(books, place.time_ms, DueKind.PAY_CLAIMS, trade)
+        schedule(books, block.time_ms, DueKind.PAY_CLAIMS, trade)
 
 
 def _is_in(action: ActionRow, from_ms: int, until_ms: int) -> bool:
     return from_ms < action.record_ms <= until_ms
 
 
-def _pass_on_unpaid(books: Books, place: BlockContext, leg: LegRow, redemption: ActionRow) -> None:
+def _pass_on_unpaid(books: Books, block: BlockContext, leg: LegRow, redemption: ActionRow) -> None:
     """Pass the unpaid part of a redemption on to the trade's receiver, who has got only the paid part."""
     income, terms = payable(redemption.terms, leg.amount), redemption.terms
-    rest = redemption.unpaid_part(income) - assign_unpaid(books, place, redemption, leg.giver, leg.taker, income)
-    owe(books, place, leg.giver, leg.taker, terms.money, rest, DebtCause.MARKET_CLAIM, terms.id)
+    rest = redemption.unpaid_part(income) - assign_unpaid(books, block, redemption, leg.giver, leg.taker, income)
+    owe(books, block, leg.giver, leg.taker, terms.money, rest, DebtCause.MARKET_CLAIM, terms.id)
 
 
 def agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
@@ -188,27 +188,27 @@ def claims_end_ms(books: Books, row: ActionRow) -> int:
     return calendar.settlement_ms(day)
 
 
-def pay_claims(books: Books, place: BlockContext, reference: bytes) -> int:
+def pay_claims(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: pays the market claims of one trade. The cost is their number."""
-    cost = _note_past_claims(books, place, reference)
+    cost = _note_past_claims(books, block, reference)
     claims = list(books.rows(MarketClaim, MarketClaim.prefix(reference)))
     for key, claim in claims:
         identifier = key[37:69]
         action = require_action(books, identifier)
         if action.status is ActionStatus.PAYING:
-            schedule(books, place.time_ms + _WHILE_PAYING_MS, DueKind.PAY_CLAIMS, reference)
-        elif action.status is ActionStatus.PAID and place.has(Gate.CLAIMS_NEVER_LAPSE):
-            _owe_claim(books, place, key, action, claim)
-        elif _is_over(books, place, action) or _passes_on(books, place, identifier, action, claim):
+            schedule(books, block.time_ms + _WHILE_PAYING_MS, DueKind.PAY_CLAIMS, reference)
+        elif action.status is ActionStatus.PAID and block.has(Gate.CLAIMS_NEVER_LAPSE):
+            _owe_claim(books, block, key, action, claim)
+        elif _is_over(books, block, action) or _passes_on(books, block, identifier, action, claim):
             books.put(MarketClaim, key, None)
         else:
             calendar = require_calendar(books, action.terms.calendar)
-            again_ms = calendar.next_settlement_ms(0, place.time_ms + 1)
+            again_ms = calendar.next_settlement_ms(0, block.time_ms + 1)
             schedule(books, max(action.pay_ms, again_ms), DueKind.PAY_CLAIMS, reference)
     return cost + len(claims)
 
 
-def _note_past_claims(books: Books, place: BlockContext, instruction: bytes) -> int:
+def _note_past_claims(books: Books, block: BlockContext, instruction: bytes) -> int:
     """Note the claims of one late leg on a batch of closed actions. Return the number of actions read."""
     for key, leg in islice(books.rows(LateLeg, LateLeg.prefix(instruction)), 1):
         actions = books.rows(ActionOf, ActionOf.prefix(leg.asset), leg.after or None)
@@ -222,12 +222,12 @@ def _note_past_claims(books: Books, place: BlockContext, instruction: bytes) -> 
                 books.put(MarketClaim, MarketClaim.key(key[1:37], identifier), claim)
         books.put(LateLeg, key, replace(leg, after=batch[-1]) if len(batch) == _BATCH else None)
         if any(books.rows(LateLeg, LateLeg.prefix(instruction))):
-            schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
+            schedule(books, block.time_ms, DueKind.PAY_CLAIMS, instruction)
         return len(batch)
     return 0
 
 
-def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow, claim: MarketClaim) -> None:
+def _owe_claim(books: Books, block: BlockContext, key: bytes, action: ActionRow, claim: MarketClaim) -> None:
     """Turn a claim on a paid action into obligations."""
     income = payable(action.terms, claim.units)
     held = obligation(books, issuer_debt_id(action, claim.debtor))
@@ -235,22 +235,22 @@ def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow,
         # The debtor may get its claim on the issuer from another trade. Without a wait, the order of the tasks would
         # decide whether it bears the issuer's default.
         books.put(MarketClaim, key, replace(claim, rounds=claim.rounds + 1))
-        schedule(books, place.time_ms + 1, DueKind.PAY_CLAIMS, key[1:33])
+        schedule(books, block.time_ms + 1, DueKind.PAY_CLAIMS, key[1:33])
         return
     if not changes_since(books, action.terms.money, action.record_ms):  # Rights may have been split or have lapsed.
-        income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
+        income -= assign_unpaid(books, block, action, claim.debtor, claim.creditor, income)
     debtor = claim.debtor
-    if place.has(Gate.CLAIMS_FOLLOW_OWNERS) and is_own_account(books, place, action.terms, debtor):
+    if block.has(Gate.CLAIMS_FOLLOW_OWNERS) and is_own_account(books, block, action.terms, debtor):
         debtor = action.terms.by  # Treasury shares earned nothing, and their funding has returned to this account.
-    for asset, amount in owed_since(books, place, action.terms.money, income, action.record_ms, claim.creditor).items():
+    for asset, amount in owed_since(books, block, action.terms.money, income, action.record_ms, claim.creditor).items():
         terms, is_rights = (DebtCause.MARKET_CLAIM, key[37:69]), action.terms.kind is ActionKind.RIGHTS
-        owe(books, place, debtor, claim.creditor, asset, amount, *terms, is_outturn=is_rights)
+        owe(books, block, debtor, claim.creditor, asset, amount, *terms, is_outturn=is_rights)
     books.put(MarketClaim, key, None)
 
 
-def _is_over(books: Books, place: BlockContext, action: ActionRow) -> bool:
+def _is_over(books: Books, block: BlockContext, action: ActionRow) -> bool:
     if action.status is ActionStatus.PAID:
-        return place.time_ms >= claims_end_ms(books, action)
+        return block.time_ms >= claims_end_ms(books, action)
     return action.status is ActionStatus.WITHDRAWN
 
 
@@ -263,7 +263,7 @@ def amount_due(books: Books, identifier: bytes, action: ActionRow, claim: Market
     return min(payment_for(action.terms, claim.units), debtor.got)
 
 
-def _passes_on(books: Books, place: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> bool:
+def _passes_on(books: Books, block: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> bool:
     """Pay a market claim from the debtor's income, if possible, and return whether it was paid."""
     amount = amount_due(books, identifier, action, claim)
     if amount is None:
@@ -276,7 +276,7 @@ def _passes_on(books: Books, place: BlockContext, identifier: bytes, action: Act
         )
         mark = books.savepoint()
         try:
-            move(books, place, movement)
+            move(books, block, movement)
         except Refused:
             books.roll_back_to(mark)
             return False

@@ -65,7 +65,7 @@ _Amounts = Counter[tuple[bytes, bytes]]
 """Amounts by deliverer and asset."""
 
 
-def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, leg: LegRow) -> None:
+def _follow_leg(books: Books, block: BlockContext, change: Change, key: bytes, leg: LegRow) -> None:
     """Transform or cancel an instruction at the first of its legs in the asset."""
     identifier = key[:32]
     row = books.row(InstructionRow, identifier)
@@ -77,43 +77,43 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
     legs = legs_of(books, identifier)
     if change.terms.is_ex_on(row.trade_day):
         if row.is_locked:
-            _release_bonus(books, place, change, identifier, legs)
-        _try_again(books, place, identifier, row)
+            _release_bonus(books, block, change, identifier, legs)
+        _try_again(books, block, identifier, row)
         return
-    if keeps_its_units(place, row) and row.trade_day <= change.terms.record_day:
+    if keeps_its_units(block, row) and row.trade_day <= change.terms.record_day:
         _scale_parts(books, identifier, row, legs, change)
         return
     outturns = {at: change.outturn(each.amount) for at, each in enumerate(legs) if each.asset == change.asset}
     if row.is_locked:
-        problem = _follow_lock(books, place, change, identifier, row, legs, outturns)
+        problem = _follow_lock(books, block, change, identifier, row, legs, outturns)
     elif row.matched is Matched.UNMATCHED:
         problem = "not matched in time"
     else:
         is_firm = _faces_central_counterparty(books, row, legs)
-        is_lost = not all(outturns.values()) and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS)
+        is_lost = not all(outturns.values()) and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS)
         if is_lost and not _is_buyer_failing(books, identifier, row, {legs[at].giver for at in outturns}):
-            owed = {at: owed_for(books, place, change, legs[at].amount, legs[at].taker) for at in outturns}
+            owed = {at: owed_for(books, block, change, legs[at].amount, legs[at].taker) for at in outturns}
             # Rights without a published price are worth the trade's own, so the buyer keeps its money.
             outturns, is_firm = {at: {} if change.asset in each else each for at, each in owed.items()}, False
         problem = obstacle(books, identifier, row, outturns, is_firm=is_firm)
     if problem:
-        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")
+        terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")
         return
     row = transform(
-        books, place, identifier, row, outturns, require_action(books, change.id).record_ms, change.title, {}
+        books, block, identifier, row, outturns, require_action(books, change.id).record_ms, change.title, {}
     )
     _scale_parts(books, identifier, row, legs, change)
-    _try_again(books, place, identifier, row)
+    _try_again(books, block, identifier, row)
 
 
-def _try_again(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _try_again(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     if row.settlement is Settlement.FAILING:
-        retry_released(books, place, identifier, row)
-    requeue(books, place, identifier)
+        retry_released(books, block, identifier, row)
+    requeue(books, block, identifier)
 
 
 def _release_bonus(
-    books: Books, place: BlockContext, change: Change, identifier: bytes, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, change: Change, identifier: bytes, legs: Sequence[LegRow]
 ) -> None:
     """Return to its deliverers the bonus that the reserved units of a locked ex trade have received."""
     spot, reserved = Spot(Bucket.SETTLING, identifier), _Amounts()
@@ -121,7 +121,7 @@ def _release_bonus(
         reserved[leg.giver, leg.asset] += leg.amount - from_proceeds
     for giver in dict.fromkeys(leg.giver for leg in legs if leg.asset == change.asset):
         for asset, amount in change.in_spot(books, giver, spot).items():
-            _release(books, place, giver, asset, spot, max(0, amount - reserved[giver, asset]))
+            _release(books, block, giver, asset, spot, max(0, amount - reserved[giver, asset]))
 
 
 def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sellers: set[bytes]) -> bool:
@@ -142,7 +142,7 @@ def _faces_central_counterparty(books: Books, row: InstructionRow, legs: Sequenc
 
 def _follow_lock(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     change: Change,
     identifier: bytes,
     row: InstructionRow,
@@ -194,19 +194,19 @@ def _follow_lock(
     else:
         problem = obstacle(books, identifier, row, outturns, is_firm=True)
     for side in sides if problem else checked:
-        _release(books, place, *side, spot, there[side] - (0 if problem else unchanged[side]))
+        _release(books, block, *side, spot, there[side] - (0 if problem else unchanged[side]))
     if not problem:
         for debt in debts:
-            owe(books, place, *debt, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)
+            owe(books, block, *debt, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)
         for at, leg in enumerate(legs):
             for asset, amount in outturns.get(at, {leg.asset: leg.amount}).items():
                 holders.promise(books, asset, leg.taker, amount)
     return problem
 
 
-def _release(books: Books, place: BlockContext, account: bytes, asset: bytes, spot: Spot, amount: int) -> None:
+def _release(books: Books, block: BlockContext, account: bytes, asset: bytes, spot: Spot, amount: int) -> None:
     if amount:
-        force(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
+        force(books, block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
 
 
 def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequence[LegRow], change: Change) -> None:
@@ -218,7 +218,7 @@ def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequ
                 books.put(PartialConsent, key, replace(consent, least=min(ceil(consent.least * ratio), U64_MAX)))
 
 
-def _merge_bonus_claims(books: Books, place: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
+def _merge_bonus_claims(books: Books, block: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
     """Sum the claims on this bonus issue between two accounts, so that their bonus is rounded only once."""
     merged_key = MarketClaim.key(sha256(claim.debtor + claim.creditor).digest(), bytes(4), change.id)
     if key[37:69] == change.id and key != merged_key:
@@ -228,7 +228,7 @@ def _merge_bonus_claims(books: Books, place: BlockContext, change: Change, key: 
             books.put(MarketClaim, key, None)
 
 
-def _follow_claim(books: Books, place: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
+def _follow_claim(books: Books, block: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
     """Restate a market claim in new units: an ex-dividend buyer passes on the income of the converted units.
 
     A claim on this bonus issue itself becomes an obligation, which reserves the units before the register reopens.
@@ -237,7 +237,7 @@ def _follow_claim(books: Books, place: BlockContext, change: Change, key: bytes,
     if action.terms.id == change.id:
         for asset, amount in claimed_bonus(books, change.asset, change.id, claim.units).items():
             debt = claim.debtor, claim.creditor, asset, amount
-            owe(books, place, *debt, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)
+            owe(books, block, *debt, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)
         books.put(MarketClaim, key, None)
     elif action.terms.asset == change.asset and action.status is ActionStatus.ANNOUNCED:
         units = min(change.units(claim.units), U64_MAX)
@@ -248,12 +248,12 @@ def _scaled(units: int, ratio: Fraction) -> int:
     return min(int(units * ratio), U64_MAX)
 
 
-def _scale_consent(books: Books, place: BlockContext, change: Change, key: bytes, row: PartialConsent) -> None:
+def _scale_consent(books: Books, block: BlockContext, change: Change, key: bytes, row: PartialConsent) -> None:
     if change.is_rescaling and key == PartialConsent.key(key[1:33], change.asset):
         books.put(PartialConsent, key, replace(row, least=min(ceil(row.least * change.kept), U64_MAX)))
 
 
-def _scale_limit(books: Books, place: BlockContext, change: Change, key: bytes, row: LimitRow) -> None:
+def _scale_limit(books: Books, block: BlockContext, change: Change, key: bytes, row: LimitRow) -> None:
     """Scale a limit after a split. Its usage is not scaled here, since each trade's transformation changes it."""
     if change.is_rescaling and key[33:49] == change.asset:
         limit, peak, freed = (_scaled(each, change.kept) for each in (row.limit, row.peak, row.freed))
@@ -264,21 +264,21 @@ def _limits_of(kind: LimitKind) -> Follower[LimitRow]:
     return Follower(LimitRow, Stage.RESTATE, _scale_limit, lambda _: limit_prefix(kind, b""))
 
 
-def _end_position(books: Books, place: BlockContext, change: Change, key: bytes, row: CommitmentRow) -> None:
+def _end_position(books: Books, block: BlockContext, change: Change, key: bytes, row: CommitmentRow) -> None:
     if key[33:49] == change.asset:
-        end_position(books, place, Position(key[1:33], change.asset, key[49:81]), row)
+        end_position(books, block, Position(key[1:33], change.asset, key[49:81]), row)
 
 
-def _follow_position(books: Books, place: BlockContext, change: Change, key: bytes, row: CommitmentRow) -> None:
+def _follow_position(books: Books, block: BlockContext, change: Change, key: bytes, row: CommitmentRow) -> None:
     """Release what is left in a committed position after its trades have taken their outturns."""
     if key[33:49] != change.asset:
         return
     if change.is_rescaling:
         row = replace(row, peak=max(row.used, _scaled(row.peak, change.kept)), freed=_scaled(row.freed, change.kept))
     position = Position(key[1:33], change.asset, key[49:81])
-    return_unused(books, place, position, row, 0)
+    return_unused(books, block, position, row, 0)
     for asset in change.others:
-        _release(books, place, position.account, asset, row.spot, amount_in(books, asset, position.account, row.spot))
+        _release(books, block, position.account, asset, row.spot, amount_in(books, asset, position.account, row.spot))
 
 
 FOLLOWERS: Final[tuple[Follower[Any], ...]] = (

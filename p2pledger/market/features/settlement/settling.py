@@ -141,7 +141,7 @@ Attempt: TypeAlias = Callable[[Books, BlockContext, bytes, InstructionRow], Refu
 # Lock -----------------------------------------------------------------------------------------------------------------
 
 
-def _require_ready(place: BlockContext, row: InstructionRow) -> None:
+def _require_ready(block: BlockContext, row: InstructionRow) -> None:
     """Refuse unless the instruction is complete, matched, fully affirmed, not on hold and not expired."""
     require_open(row)
     if row.processing is not Processing.ACCEPTED:
@@ -150,29 +150,29 @@ def _require_ready(place: BlockContext, row: InstructionRow) -> None:
         raise Refused(Reason.NOT_MATCHED, f"{row.affirmed} of {row.participants} have affirmed")
     if row.holds:
         raise Refused(Reason.ON_HOLD)
-    if place.as_of_ms > row.expires_ms:
+    if block.as_of_ms > row.expires_ms:
         raise Refused(Reason.LATE, f"{EXPIRY_BUSINESS_DAYS} business days after the settlement day")
 
 
-def _locked_day(calendar: CalendarRow, row: InstructionRow, place: BlockContext) -> int:
+def _locked_day(calendar: CalendarRow, row: InstructionRow, block: BlockContext) -> int:
     """Return the settlement date of an instruction locked now: its own, or a later one if that is past or a holiday."""
-    day = max(row.effective_day, calendar.day_of(place.as_of_ms))
-    return settlement_day(calendar, calendar.business_day_from(day), place.as_of_ms, place.rules_version)
+    day = max(row.effective_day, calendar.day_of(block.as_of_ms))
+    return settlement_day(calendar, calendar.business_day_from(day), block.as_of_ms, block.rules_version)
 
 
-def _judged(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+def _judged(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
     """Check the venue and the permissions of senders and deliverers. Return whether any guard applies.
 
     Senders need permission to *instruct* the instruction's total of each asset, and deliverers to *affirm* their own
     part. A transformed trade is checked as it was agreed, because its sides have not chosen the outturns.
     """
     present = {leg.asset for leg in legs}
-    agreed = (place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and agreed_legs(books, identifier, row)) or legs
+    agreed = (block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and agreed_legs(books, identifier, row)) or legs
     given: dict[tuple[bytes, bytes], int] = {}
     totals: dict[bytes, int] = {}
     for leg in agreed:
         if leg.asset not in present:
-            holders.require_entitled(books, place, leg.asset, leg.giver, leg.taker)
+            holders.require_entitled(books, block, leg.asset, leg.giver, leg.taker)
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
         totals[leg.asset] = totals.get(leg.asset, 0) + leg.amount
     makers = (row.by, require_instruction(books, row.pair).by) if row.pair else (row.by,)
@@ -189,68 +189,68 @@ def _judged(books: Books, place: BlockContext, identifier: bytes, row: Instructi
         if row.origin is Origin.VENUE and entry.kind is AssetKind.SECURITY and asset in present:
             require_on(books, asset, holder_of(books, row.by))
         for maker in makers:
-            permissions.require(books, place, maker, Instruct.code, asset=asset, amount=amount)
+            permissions.require(books, block, maker, Instruct.code, asset=asset, amount=amount)
     for (giver, asset), amount in given.items():
         if giver not in makers:
-            permissions.require(books, place, giver, Affirm.code, asset=asset, amount=amount)
-    check_trade(books, place, describe_instruction(row, agreed))
-    if place.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
+            permissions.require(books, block, giver, Affirm.code, asset=asset, amount=amount)
+    check_trade(books, block, describe_instruction(row, agreed))
+    if block.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
         flags &= ~AssetFlag.CLAIMS.value
     return flags != 0
 
 
-def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) -> tuple[CalendarRow, int]:
+def _require_lockable(books: Books, block: BlockContext, row: InstructionRow) -> tuple[CalendarRow, int]:
     """Return the calendar and the settlement date for a lock made now, after all checks that need no legs."""
-    _require_ready(place, row)
+    _require_ready(block, row)
     calendar = require_calendar(books, row.calendar)
-    return calendar, _locked_day(calendar, row, place)
+    return calendar, _locked_day(calendar, row, block)
 
 
 def judge_instruction(
-    books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow], identifier: bytes = bytes(32)
+    books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[LegRow], identifier: bytes = bytes(32)
 ) -> bool:
     """Raise Refused unless the instruction may settle now, ignoring holdings. Return whether any guard applies.
 
     Without its identifier, legs that a reorganisation has replaced are checked as if they had been agreed.
     """
-    calendar, day = _require_lockable(books, place, row)
-    _require_opened(place, row.calendar, calendar.opening_ms(day))
-    return _judged(books, place, identifier, row, legs)
+    calendar, day = _require_lockable(books, block, row)
+    _require_opened(block, row.calendar, calendar.opening_ms(day))
+    return _judged(books, block, identifier, row, legs)
 
 
 def lock_instruction(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, operation: int
 ) -> tuple[InstructionRow, list[LegRow]]:
     """Validate and reserve, or raise Refused. Return the new row, for the caller to write, and its legs."""
     row = moved_on(books, row)
-    calendar, day = _require_lockable(books, place, row)
-    row = with_redemptions(books, place, identifier, row)
+    calendar, day = _require_lockable(books, block, row)
+    row = with_redemptions(books, block, identifier, row)
     legs = legs_of(books, identifier)
-    guarded = _judged(books, place, identifier, row, legs)
-    draw_commitments(books, place, identifier, row, operation)
-    _reserve(books, place, identifier, legs, operation)
+    guarded = _judged(books, block, identifier, row, legs)
+    draw_commitments(books, block, identifier, row, operation)
+    _reserve(books, block, identifier, legs, operation)
     if guarded:
         # The guards check each leg after the earlier legs have moved, as in settlement; then all is undone.
         mark = books.savepoint()
-        _move_legs(books, place, identifier, legs, Cause.OWNER, operation, outturn_assets(books, identifier, row, legs))
+        _move_legs(books, block, identifier, legs, Cause.OWNER, operation, outturn_assets(books, identifier, row, legs))
         books.roll_back_to(mark)
         for leg in legs:
             holders.promise(books, leg.asset, leg.taker, leg.amount)
-    leave_queue(books, place, identifier)
+    leave_queue(books, block, identifier)
     settle_from_ms = calendar.opening_ms(day)
-    if (due_ms := gross_attempt_ms(books, calendar, day, place.time_ms, place.rules_version)) is None:
-        due_ms = calendar.next_settlement_ms(day, max(place.time_ms, settle_from_ms))
-        if place.has(Gate.RECORDED_OBSTACLES) and due_ms > calendar.cut_off_ms(day):
-            due_ms = last_attempt_ms(calendar, day, place.time_ms)
+    if (due_ms := gross_attempt_ms(books, calendar, day, block.time_ms, block.rules_version)) is None:
+        due_ms = calendar.next_settlement_ms(day, max(block.time_ms, settle_from_ms))
+        if block.has(Gate.RECORDED_OBSTACLES) and due_ms > calendar.cut_off_ms(day):
+            due_ms = last_attempt_ms(calendar, day, block.time_ms)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     locked = replace(
         row,
         settlement=Settlement.PENDING,
-        reason=waiting_reason(calendar, replace(row, effective_day=day), place.time_ms),
+        reason=waiting_reason(calendar, replace(row, effective_day=day), block.time_ms),
         rule="",
         effective_day=day,
         settle_from_ms=settle_from_ms,
-        irrevocable=Moment(place.height, place.time_ms),
+        irrevocable=Moment(block.height, block.time_ms),
         rules_version=RULES_VERSION,
         calendar_version=calendar.version,
     )
@@ -272,24 +272,24 @@ def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Mo
     )
 
 
-def _reserve(books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], operation: int) -> None:
+def _reserve(books: Books, block: BlockContext, identifier: bytes, legs: Sequence[LegRow], operation: int) -> None:
     """Reserve the units to deliver, once for each deliverer and asset. A refusal names the short leg."""
     funded = legs_to_fund(legs)
     principal = {index: leg for index, leg in funded.items() if not leg.is_charge}
     if len(principal) == len(funded):
-        _reserve_legs(books, place, identifier, funded, operation)
+        _reserve_legs(books, block, identifier, funded, operation)
         return
     mark = books.savepoint()
     try:
-        _reserve_legs(books, place, identifier, funded, operation)
+        _reserve_legs(books, block, identifier, funded, operation)
     except LegRefused:
         books.roll_back_to(mark)
-        _reserve_legs(books, place, identifier, principal, operation)  # A short principal leg is blamed first.
+        _reserve_legs(books, block, identifier, principal, operation)  # A short principal leg is blamed first.
         raise
 
 
 def _reserve_legs(
-    books: Books, place: BlockContext, identifier: bytes, legs: Mapping[int, LegRow], operation: int
+    books: Books, block: BlockContext, identifier: bytes, legs: Mapping[int, LegRow], operation: int
 ) -> None:
     spot = Spot(Bucket.SETTLING, identifier)
     given: dict[tuple[bytes, bytes], list[int]] = {}
@@ -298,7 +298,7 @@ def _reserve_legs(
     for (giver, asset), indexes in given.items():
         amount = sum(legs[index].amount for index in indexes)
         try:
-            move(books, place, Movement(asset, giver, FREE_SPOT, giver, spot, amount, Cause.OWNER, operation))
+            move(books, block, Movement(asset, giver, FREE_SPOT, giver, spot, amount, Cause.OWNER, operation))
         except Refused as refusal:
             at = _short_leg(books, legs, indexes) if refusal.reason is Reason.INSUFFICIENT_FREE else indexes[0]
             raise LegRefused(refusal, at, require_asset(books, asset).kind) from None
@@ -319,7 +319,7 @@ def _short_leg(books: Books, legs: Mapping[int, LegRow], indexes: Sequence[int])
 
 def _move_legs(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     legs: Sequence[LegRow],
     cause: Cause,
@@ -335,42 +335,42 @@ def _move_legs(
         route = leg.giver, spot, leg.taker, FREE_SPOT
         try:
             require_not_held(books, leg.asset)
-            unpaid = _reserve_proceeds(books, place, spot, leg, operation) if leg.is_charge else 0
+            unpaid = _reserve_proceeds(books, block, spot, leg, operation) if leg.is_charge else 0
             if unpaid and cause is Cause.OWNER:
                 raise Refused(Reason.ORDER_STOPS, "an order holds the proceeds")
             if amount := leg.amount - unpaid:
                 move(
                     books,
-                    place,
+                    block,
                     Movement(leg.asset, *route, amount, cause, operation, is_outturn=leg.asset in outturns),
                 )
         except Refused as refusal:
             raise LegRefused(refusal, index, require_asset(books, leg.asset).kind) from None
         if unpaid:
             holders.withdraw(books, leg.asset, leg.taker, unpaid)
-            owe_charge(books, place, identifier, leg, unpaid)
+            owe_charge(books, block, identifier, leg, unpaid)
 
 
-def _reserve_proceeds(books: Books, place: BlockContext, spot: Spot, charge: LegRow, operation: int) -> int:
+def _reserve_proceeds(books: Books, block: BlockContext, spot: Spot, charge: LegRow, operation: int) -> int:
     """Reserve the rest of a charge from the proceeds. Return the amount that a regulatory order has kept from it.
 
     The charge ranks before the payer's older debts, since the proceeds would not exist without it.
     """
     payer, money = charge.giver, charge.asset
     missing = max(0, charge.amount - amount_in(books, money, payer, spot))
-    if amount := missing and min(missing, disposable(books, place, money, payer)):
-        force(books, place, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
+    if amount := missing and min(missing, disposable(books, block, money, payer)):
+        force(books, block, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
     return missing - amount
 
 
-def _require_opened(place: BlockContext, calendar: str, settle_from_ms: int) -> None:
-    if place.time_ms < settle_from_ms:
+def _require_opened(block: BlockContext, calendar: str, settle_from_ms: int) -> None:
+    if block.time_ms < settle_from_ms:
         raise Refused(Reason.TOO_EARLY, f"calendar {calendar}" if calendar else "no calendar")
 
 
 def settle_instruction(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     operation: int,
@@ -384,40 +384,40 @@ def settle_instruction(
     require_open(row)
     row = moved_on(books, row)
     if row.is_locked:
-        _require_opened(place, row.calendar, row.settle_from_ms)
+        _require_opened(block, row.calendar, row.settle_from_ms)
         legs = legs_of(books, identifier)
     else:
         # The date is checked before the legs are read: that is cheap, and asked often.
-        calendar, day = _require_lockable(books, place, row)
-        _require_opened(place, row.calendar, calendar.opening_ms(day))
-        row, legs = lock_instruction(books, place, identifier, row, operation)
-    _move_legs(books, place, identifier, legs, Cause.SETTLEMENT, operation)
+        calendar, day = _require_lockable(books, block, row)
+        _require_opened(block, row.calendar, calendar.opening_ms(day))
+        row, legs = lock_instruction(books, block, identifier, row, operation)
+    _move_legs(books, block, identifier, legs, Cause.SETTLEMENT, operation)
     if pays_added_charges:
-        mark_settled(books, place, identifier, row, legs)
+        mark_settled(books, block, identifier, row, legs)
     else:
-        mark_final(books, place, identifier, row, legs)
+        mark_final(books, block, identifier, row, legs)
 
 
 def mark_settled(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Make an instruction final after all its legs have moved, and pay or owe its added charges. It never refuses."""
-    mark_final(books, place, identifier, row, legs)
-    pay_or_owe_charges(books, place, identifier, row.added_charges)
+    mark_final(books, block, identifier, row, legs)
+    pay_or_owe_charges(books, block, identifier, row.added_charges)
 
 
 def mark_final(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Note a settled instruction's market claims, remove its task, and write its row.
 
     Every way of settling ends here. It never refuses.
     """
-    leave_queue(books, place, identifier)
+    leave_queue(books, block, identifier)
     free_credit(books, identifier, row)
-    note_claims(books, place, identifier, row, legs)
+    note_claims(books, block, identifier, row, legs)
     row = with_due(books, identifier, row, None, 0)
-    final = Moment(place.height, place.time_ms)
+    final = Moment(block.height, block.time_ms)
     put_instruction(
         books, identifier, replace(row, settlement=Settlement.SETTLED, final=final, reason=IsoReason.NONE, rule="")
     )
@@ -425,7 +425,7 @@ def mark_final(
 
 def settle_part(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     trade: Trade,
@@ -433,13 +433,13 @@ def settle_part(
     operation: int,
 ) -> None:
     """Settle ``quantity`` units of an unlocked trade, and write the remainder. It refuses as ``settle_instruction``."""
-    _require_ready(place, row)
+    _require_ready(block, row)
     # A limit on the size of a trade applies to the whole trade, not to the part.
-    _judged(books, place, identifier, row, trade.legs)
+    _judged(books, block, identifier, row, trade.legs)
     part = cut_off_part(books, identifier, row, trade, quantity)
     books.report_entries.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
-    settle_instruction(books, place, part, require_instruction(books, part), operation)
-    note_part(books, place, identifier, row)
+    settle_instruction(books, block, part, require_instruction(books, part), operation)
+    note_part(books, block, identifier, row)
 
 
 def _require_part(books: Books, identifier: bytes, account: bytes) -> None:
@@ -471,18 +471,18 @@ class LockInstructionRule:
         yield operation.by
         yield from operation.agreed_by
 
-    def execute(self, books: Books, operation: LockInstruction, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: LockInstruction, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         _require_part(books, identifier, operation.by)
-        if has_settled_early(books, place, row):
+        if has_settled_early(books, block, row):
             return
         if row.is_open and row.is_locked:
             raise Refused(Reason.IRREVOCABLE)
-        taken = free_units_needed(books, identifier, row) if place.has(Gate.LOCKS_RESPECT_DATES) else {}
-        locked, _ = lock_instruction(books, place, identifier, row, operation.code)
+        taken = free_units_needed(books, identifier, row) if block.has(Gate.LOCKS_RESPECT_DATES) else {}
+        locked, _ = lock_instruction(books, block, identifier, row, operation.code)
         put_instruction(books, identifier, locked)
-        require_earlier_trades_covered(books, place, operation, locked, taken)
+        require_earlier_trades_covered(books, block, operation, locked, taken)
 
 
 class SettleRule:
@@ -501,26 +501,26 @@ class SettleRule:
     def must_sign(self, books: Books, operation: Settle) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: Settle, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: Settle, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         _require_part(books, identifier, operation.by)
-        if place.effort.is_still_simple:
-            place.effort.is_unusual = is_unusual_settlement(books, identifier, row)
-        if has_settled_early(books, place, row):
+        if block.effort.is_still_simple:
+            block.effort.is_unusual = is_unusual_settlement(books, identifier, row)
+        if has_settled_early(books, block, row):
             return
-        charge_legs(place.effort, row)
-        settle_instruction(books, place, identifier, row, operation.code)
+        charge_legs(block.effort, row)
+        settle_instruction(books, block, identifier, row, operation.code)
 
 
 # Scheduled tasks ------------------------------------------------------------------------------------------------------
 
 
-def attempt_gross(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+def attempt_gross(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
     """Try to settle an instruction. On failure, write nothing and return the refusal."""
     mark = books.savepoint()
     try:
-        settle_instruction(books, place, identifier, row, 0)
+        settle_instruction(books, block, identifier, row, 0)
     except Refused as refusal:
         books.roll_back_to(mark)
         # Its tracebacks would form a cycle with the caller's frame, which keeps this block's whole state in memory.
@@ -529,43 +529,43 @@ def attempt_gross(books: Books, place: BlockContext, identifier: bytes, row: Ins
     return None
 
 
-def settle_due(books: Books, place: BlockContext, reference: bytes, attempt: Attempt = attempt_gross) -> int:
+def settle_due(books: Books, block: BlockContext, reference: bytes, attempt: Attempt = attempt_gross) -> int:
     """Scheduled task: one settlement attempt. The cost is the number of legs."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or not row.is_principal:
         return 1
-    if is_postponed(books, place, reference, row):
+    if is_postponed(books, block, reference, row):
         return 1
-    stored, row = row, moved_on(books, with_redemptions(books, place, reference, row))
-    refusal = attempt(books, place, reference, row)
+    stored, row = row, moved_on(books, with_redemptions(books, block, reference, row))
+    refusal = attempt(books, block, reference, row)
     if refusal is not None:  # Only then, because the core settles without noting delays.
-        if row is stored and defer_refused(books, place, reference, row, refusal.reason, unfunded_leg_of(refusal)):
+        if row is stored and defer_refused(books, block, reference, row, refusal.reason, unfunded_leg_of(refusal)):
             return 1
-        note_delay(books, place, row.calendar, row.due_ms)
-        place = place if row.is_locked else as_of_cut_off(books, place, row.calendar, row.due_ms)
+        note_delay(books, block, row.calendar, row.due_ms)
+        block = block if row.is_locked else as_of_cut_off(books, block, row.calendar, row.due_ms)
         later = extended(books, row)
-        if row.due_ms <= later.expires_ms < place.as_of_ms and not row.is_locked and backlog_of(books) is not None:
-            later = with_another_day(require_calendar(books, row.calendar), place, later)  # It had no chance.
-        if place.cut_off_ms or row.expires_ms < place.time_ms <= later.expires_ms:
-            row, refusal = later, attempt(books, place, reference, later)
-    if refusal is None or _settles_before_closure(books, place, reference, row):
+        if row.due_ms <= later.expires_ms < block.as_of_ms and not row.is_locked and backlog_of(books) is not None:
+            later = with_another_day(require_calendar(books, row.calendar), block, later)  # It had no chance.
+        if block.cut_off_ms or row.expires_ms < block.time_ms <= later.expires_ms:
+            row, refusal = later, attempt(books, block, reference, later)
+    if refusal is None or _settles_before_closure(books, block, reference, row):
         return row.leg_count
     row = replace(row, due_kind=0, due_ms=0)
-    return row.leg_count + fail_after_part(books, place, reference, row, refusal, attempt)
+    return row.leg_count + fail_after_part(books, block, reference, row, refusal, attempt)
 
 
-def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _settles_before_closure(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Try to settle a delayed trade as of its original day, if the delay would carry it past a reorganisation.
 
     Return whether it settled. By the next business day, traded rights would have lapsed, and the buyer would have
     missed the deadline for elections.
     """
     cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
-    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < place.as_of_ms:
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < block.as_of_ms:
         return False
     closes_ms = (each for leg in legs_of(books, identifier) for each in _closing_times(books, leg.asset))
-    is_overtaken = any(row.due_ms <= each <= calendar.next_settlement_ms(0, place.time_ms) for each in closes_ms)
-    return is_overtaken and attempt_gross(books, replace(place, cut_off_ms=cut_off_ms), identifier, row) is None
+    is_overtaken = any(row.due_ms <= each <= calendar.next_settlement_ms(0, block.time_ms) for each in closes_ms)
+    return is_overtaken and attempt_gross(books, replace(block, cut_off_ms=cut_off_ms), identifier, row) is None
 
 
 def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
@@ -580,7 +580,7 @@ def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
 
 def fail_after_part(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     refusal: Refused,
@@ -588,28 +588,28 @@ def fail_after_part(
     removal: Obstacle | None = None,
 ) -> int:
     """Settle the covered part gross if the sides allow it, and mark any rest as failing. Return the added cost."""
-    if row.is_locked or short_leg_of(refusal) is None or not _settles_in_part(books, place, identifier, row):
-        mark_failing(books, place, identifier, row, refusal, removal)
+    if row.is_locked or short_leg_of(refusal) is None or not _settles_in_part(books, block, identifier, row):
+        mark_failing(books, block, identifier, row, refusal, removal)
         return 0
     # The rest is tried at once, to learn who is short of it. That need not be the same side.
     rest = require_instruction(books, identifier)
-    if (short := attempt(books, place, identifier, rest)) is not None:
-        mark_failing(books, place, identifier, rest, short, removal)
-        if place.has(Gate.RECORDED_OBSTACLES):
-            pause_after_part(books, place, identifier)
+    if (short := attempt(books, block, identifier, rest)) is not None:
+        mark_failing(books, block, identifier, rest, short, removal)
+        if block.has(Gate.RECORDED_OBSTACLES):
+            pause_after_part(books, block, identifier)
     return row.leg_count
 
 
-def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _settles_in_part(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Settle the largest part that is covered and allowed, and return whether there was one."""
     if books.is_empty(Table.FAILS):
         return False
-    if place.has(Gate.SETTLEMENT_QUEUE) and not may_allow_parts(books, _first_deliverer(books, identifier)):
+    if block.has(Gate.SETTLEMENT_QUEUE) and not may_allow_parts(books, _first_deliverer(books, identifier)):
         return False
     mark = books.savepoint()
     try:
         trade = trade_of(books, identifier, row)
-        settle_part(books, place, identifier, row, trade, greatest_part(books, identifier, row, trade, place), 0)
+        settle_part(books, block, identifier, row, trade, greatest_part(books, identifier, row, trade, block), 0)
     except Refused:
         books.roll_back_to(mark)
         return False
@@ -622,7 +622,7 @@ def _first_deliverer(books: Books, identifier: bytes) -> bytes:
 
 def mark_failing(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     refusal: Refused,
@@ -634,31 +634,31 @@ def mark_failing(
     refuses. ``record_failure`` explains ``removal``.
     """
     row, calendar = extended(books, row), require_calendar(books, row.calendar)
-    if place.cut_off_ms:
-        place = replace(place, time_ms=place.cut_off_ms)  # No units move from here on.
+    if block.cut_off_ms:
+        block = replace(block, time_ms=block.cut_off_ms)  # No units move from here on.
     if row.is_locked:
         if not _is_whole(books, identifier):
-            _give_back(books, place, identifier)
+            _give_back(books, block, identifier)
             terminate(
-                books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved"
+                books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved"
             )
             return
         row = replace(row, settlement=Settlement.PENDING)
-    elif place.time_ms > row.expires_ms:
+    elif block.time_ms > row.expires_ms:
         terminate(
-            books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
+            books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
         )
         return
     elif refusal.reason is not Reason.TOO_EARLY:
         row = replace(row, settlement=Settlement.FAILING)
-    if place.has(Gate.RECORDED_OBSTACLES):
-        row = record_failure(books, place, identifier, row, refusal, removal)
+    if block.has(Gate.RECORDED_OBSTACLES):
+        row = record_failure(books, block, identifier, row, refusal, removal)
     else:
-        row = list_failure(books, place, identifier, row, refusal)
+        row = list_failure(books, block, identifier, row, refusal)
     if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
-        day = open_day(calendar, place.time_ms)
-        if place.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
-            start_watch(books, place, calendar, day)
+        day = open_day(calendar, block.time_ms)
+        if block.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
+            start_watch(books, block, calendar, day)
     put_instruction(books, identifier, row)
 
 
@@ -675,12 +675,12 @@ def _is_whole(books: Books, identifier: bytes) -> bool:
     return all(amount <= there for amount, there in _reserved(books, identifier).values())
 
 
-def _give_back(books: Books, place: BlockContext, identifier: bytes) -> None:
+def _give_back(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Return the remaining reserved units to their owners. No regulatory order prevents that."""
     spot = Spot(Bucket.SETTLING, identifier)
     for (giver, asset), (_, there) in _reserved(books, identifier).items():
         if there:
-            move(books, place, Movement(asset, giver, spot, giver, FREE_SPOT, there, Cause.RETURN, 0))
+            move(books, block, Movement(asset, giver, spot, giver, FREE_SPOT, there, Cause.RETURN, 0))
     for leg in legs_of(books, identifier):
         holders.withdraw(books, leg.asset, leg.taker, leg.amount)
 

@@ -47,4 +47,4 @@ def is_funded_net(read: Reading, row: InstructionRow) -> bool:
     market = market_of(read.books, row.calendar)
     if market is None or market.mode is not NettingMode.BOTH or row.settlement is Settlement.FAILING:
         return False
-    return row.due_ms <= next_cycle_ms(read.books, require_calendar(read.books, market.name), 0, read.place.time_ms + 1)
+    return row.due_ms <= next_cycle_ms(read.books, require_calendar(read.books, market.name), 0, read.block.time_ms + 1)

@@ -63,7 +63,7 @@ def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Out
 
 def transform(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     outturns: Outturns,
@@ -86,11 +86,11 @@ def transform(
     successors = [(at, group[0]) for at, group in enumerate(groups) if group]
     successors += [(at, leg) for at, group in enumerate(groups) for leg in group[1:]]
     if row.matched is Matched.MATCHED:  # Otherwise it is being matched, and uses its limits afterwards.
-        transform_usage(books, place, identifier, row, successors)
+        transform_usage(books, block, identifier, row, successors)
         keep_agreed_legs(books, identifier, row)
     former = [FormerLeg(leg, row.transformed_ms, record_ms, underfunded.get(leg.asset, b"")) for leg in old]
     put_former_legs(books, identifier, [*former_legs(books, identifier, row), *former])
-    _drop_pending_penalties(books, place, identifier, row)
+    _drop_pending_penalties(books, block, identifier, row)
     rule = truncate_rule_name(f"transformed by the {cause}")
     legs = [leg for _, leg in successors]
     halves = {identifier: row} | ({row.pair: require_instruction(books, row.pair)} if row.pair else {})
@@ -103,22 +103,22 @@ def transform(
     return require_instruction(books, identifier)
 
 
-def _drop_pending_penalties(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _drop_pending_penalties(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Delete today's pending penalties before the cut-off: the next attempt decides who is short of the new legs.
 
     Penalties of earlier days keep their old units.
     """
     calendar = require_calendar(books, row.calendar)
-    day = calendar.day_of(place.time_ms)
+    day = calendar.day_of(block.time_ms)
     for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
-        if penalty.status is PenaltyStatus.PENDING and place.time_ms <= calendar.cut_off_ms(day):
+        if penalty.status is PenaltyStatus.PENDING and block.time_ms <= calendar.cut_off_ms(day):
             books.put(Penalty, key, None)
             take_checks(books, identifier, day)
 
 
-def with_redemptions(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_redemptions(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Replace the redeemed bonds of an agreed, unlocked trade by their money, and return its row."""
-    if not place.has(Gate.TRADES_FOLLOW_REDEMPTION) or row.is_locked or row.affirmed != row.participants:
+    if not block.has(Gate.TRADES_FOLLOW_REDEMPTION) or row.is_locked or row.affirmed != row.participants:
         return row
     legs = legs_of(books, identifier)
     actions = {
@@ -131,7 +131,7 @@ def with_redemptions(books: Books, place: BlockContext, identifier: bytes, row: 
     if not outturns or obstacle(books, identifier, row, outturns, is_firm=False):
         return row
     underfunded = {asset: actions[asset].terms.id for asset in gone if actions[asset].total}
-    return transform(books, place, identifier, row, outturns, place.time_ms, "redemption", underfunded)
+    return transform(books, block, identifier, row, outturns, block.time_ms, "redemption", underfunded)
 
 
 def _funded(redemption: ActionRow, units: int) -> dict[bytes, int]:

@@ -25,7 +25,7 @@ _WHY: Final = {
 def capacity(read: Reading, fields: Fields) -> Capacity:
     """The capacity of the next block, and the state of elastic capacity."""
     limits, period, values = block_limits(read.version), current_period(read.books), parameters_by_name(read.books)
-    attested = attestations(read.books, read.place) if limits.is_elastic else []
+    attested = attestations(read.books, read.block) if limits.is_elastic else []
     lines = [AttestationLine(seat.name, seat.weight, latency_ms) for seat, latency_ms in attested]
     return Capacity(
         limits.size_bytes,

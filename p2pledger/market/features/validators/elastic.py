@@ -91,8 +91,8 @@ class AttestLatencyRule:
     def must_sign(self, books: Books, operation: AttestLatency) -> Iterator[bytes]:
         yield account_of_key(operation.validator)
 
-    def execute(self, books: Books, operation: AttestLatency, place: BlockContext) -> None:
-        if books.validators_in_force(place.spec.epoch_of(place.height)).signer_index(operation.validator) is None:
+    def execute(self, books: Books, operation: AttestLatency, block: BlockContext) -> None:
+        if books.validators_in_force(block.spec.epoch_of(block.height)).signer_index(operation.validator) is None:
             raise Refused(Reason.NOT_PERMITTED, "validators attest their latency")
         if operation.period != current_period(books).height:
             raise Refused(Reason.WRONG_TIME, "an attestation is about the present period")
@@ -101,9 +101,9 @@ class AttestLatencyRule:
         books.report_entries.append(row)
 
 
-def attestations(books: Books, place: BlockContext) -> list[tuple[Validator, int]]:
+def attestations(books: Books, block: BlockContext) -> list[tuple[Validator, int]]:
     """Return each validator with the latency that it has attested; 0 if it has not."""
-    seats = books.validators_in_force(place.spec.epoch_of(place.height)).members
+    seats = books.validators_in_force(block.spec.epoch_of(block.height)).members
     return [(seat, (books.row(Attested, Attested.key(seat.key)) or Attested(0)).latency_ms) for seat in seats]
 
 
@@ -135,7 +135,7 @@ def decide(terms: CapacityTerms, size_bytes: int, period: Period, latency_ms: in
     return Finding.FULL_AND_FAST, min(terms.elastic_max_bytes, size_bytes + terms.elastic_step_bytes)
 
 
-def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size_bytes: int, work: int) -> None:
+def count_block(parent: Readable, branch: core.Branch, block: BlockContext, size_bytes: int, work: int) -> None:
     """Count a block at its end, and end the period if its time is over."""
     before = parameters_and_terms(parent)
     if not before[1].elastic and branch.get(Table.PARAMETERS, KEYS["elastic"]) is None:
@@ -144,7 +144,7 @@ def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size
     if not before[1].elastic and not terms.elastic:
         return
     books, limits = Books(branch), compute_block_limits(*before)
-    old, fresh = current_period(books), Period(place.height, place.time_ms)
+    old, fresh = current_period(books), Period(block.height, block.time_ms)
     if not old.height or terms != before[1] or compute_block_limits(parameters, terms) != limits:
         # A vote has changed the capacity, so the measurements so far are obsolete.
         _begin(books, fresh if terms.elastic else None)
@@ -153,8 +153,8 @@ def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size
         full_blocks = old.full_blocks + (percent >= _FULL_PERCENT)
         period = Period(old.height, old.time_ms, old.blocks + 1, full_blocks, old.percent_sum + percent)
         books.put(Period, Period.key(), period)
-        if place.time_ms >= period.time_ms + PERIOD_MS:
-            _end(books, place, terms, limits.size_bytes, period)
+        if block.time_ms >= period.time_ms + PERIOD_MS:
+            _end(books, block, terms, limits.size_bytes, period)
             _begin(books, fresh)
     books.post(branch)
 
@@ -165,12 +165,12 @@ def _begin(books: Books, period: Period | None) -> None:
         books.put(Attested, key, None)
 
 
-def _end(books: Books, place: BlockContext, terms: CapacityTerms, size_bytes: int, period: Period) -> None:
-    latency_ms = weighted_median([(attested, seat.weight) for seat, attested in attestations(books, place)])
+def _end(books: Books, block: BlockContext, terms: CapacityTerms, size_bytes: int, period: Period) -> None:
+    latency_ms = weighted_median([(attested, seat.weight) for seat, attested in attestations(books, block)])
     finding, next_bytes = decide(terms, size_bytes, period, latency_ms)
     books.put(ParameterRow, KEYS["block_bytes"], ParameterRow(next_bytes))
-    row = DecisionRow(place.time_ms, finding, size_bytes, next_bytes, period.blocks, period.full_blocks, latency_ms)
-    books.put(DecisionRow, DecisionRow.key(place.height.to_bytes(8, "big")), row)
+    row = DecisionRow(block.time_ms, finding, size_bytes, next_bytes, period.blocks, period.full_blocks, latency_ms)
+    books.put(DecisionRow, DecisionRow.key(block.height.to_bytes(8, "big")), row)
     for key, _ in list(books.rows(DecisionRow))[:-_DECISIONS_KEPT]:
         books.put(DecisionRow, key, None)
 

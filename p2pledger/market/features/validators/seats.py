@@ -45,21 +45,21 @@ class SetValidatorsRule:
     def must_sign(self, books: Books, operation: tx.SetValidators) -> Iterator[bytes]:
         return iter(())
 
-    def execute(self, books: Books, operation: tx.SetValidators, place: BlockContext) -> None:
-        epoch = place.spec.epoch_of(place.height)
-        if place.spec.engine != "simplex":
+    def execute(self, books: Books, operation: tx.SetValidators, block: BlockContext) -> None:
+        epoch = block.spec.epoch_of(block.height)
+        if block.spec.engine != "simplex":
             raise Refused(Reason.WRONG_ENGINE)
         if operation.epoch != epoch + EPOCHS_AHEAD or books.seats(operation.epoch) is not None:
             raise Refused(Reason.BAD_EPOCH)
         if any(books.has_evidence_against(seat.key) for seat in operation.seats):
             raise Refused(Reason.BAD_SEATS)
-        message = tx.approval_message(place.spec.network_id, operation.epoch, operation.seats)
+        message = tx.approval_message(block.spec.network_id, operation.epoch, operation.seats)
         present = books.validators_in_force(epoch)
         if approving_weight(operation.approvals, message, present) < present.quorum:
             raise Refused(Reason.TOO_FEW_APPROVALS)
-        self.apply(books, operation, place)
+        self.apply(books, operation, block)
 
-    def apply(self, books: Books, operation: tx.SetValidators, place: BlockContext) -> None:
+    def apply(self, books: Books, operation: tx.SetValidators, block: BlockContext) -> None:
         """Write the validator set that a quorum has approved, and open accounts for its keys."""
         require_no_replaced_key(books, operation.seats, books.validators_in_force(operation.epoch).members)
         write_seats(books, operation.epoch, operation.seats)
@@ -88,22 +88,22 @@ class ReportRule:
     def must_sign(self, books: Books, operation: tx.Report) -> Iterator[bytes]:
         return iter(())
 
-    def execute(self, books: Books, operation: tx.Report, place: BlockContext) -> None:
-        engine, now = place.spec.engine, place.spec.epoch_of(place.height)
+    def execute(self, books: Books, operation: tx.Report, block: BlockContext) -> None:
+        engine, now = block.spec.engine, block.spec.epoch_of(block.height)
         if engine not in _EVIDENCE_OF:
             raise Refused(Reason.WRONG_ENGINE)
 
         def validators_of(epoch: int) -> Validators | None:
             return books.validators_in_force(epoch) if epoch < now + EPOCHS_AHEAD else None
 
-        culprit = check_evidence(operation.first, operation.second, place.spec.network_id, validators_of)
+        culprit = check_evidence(operation.first, operation.second, block.spec.network_id, validators_of)
         if not isinstance(culprit, Equivocator) or culprit.kind is not _EVIDENCE_OF[engine]:
             raise Refused(Reason.BAD_EVIDENCE)
         if culprit.kind is EvidenceKind.SEALS and not (culprit.epoch == 0 and _is_member(books, engine, culprit.key)):
             raise Refused(Reason.BAD_EVIDENCE)
         if books.evidence(culprit.key, culprit.epoch) is not None:
             raise Refused(Reason.ALREADY_REPORTED)
-        row = EvidenceRow(place.height, int(culprit.kind), culprit.view)
+        row = EvidenceRow(block.height, int(culprit.kind), culprit.view)
         books.put_evidence(culprit.key, culprit.epoch, row)
         rerank(books, culprit.key, books.staked(culprit.key).amount)
         if engine == "simplex":

@@ -59,25 +59,25 @@ class WithdrawnStake(PartRow):
     until_height: int
 
 
-def forget_stake(books: Books, place: BlockContext, reference: bytes) -> int:
+def forget_stake(books: Books, block: BlockContext, reference: bytes) -> int:
     """Delete the row of a withdrawn stake, or wait longer if blocks have been slow."""
     row = books.row(WithdrawnStake, WithdrawnStake.key(reference))
-    if row is not None and place.height < row.until_height:
-        _schedule_forgetting(books, place, reference, row.until_height)
+    if row is not None and block.height < row.until_height:
+        _schedule_forgetting(books, block, reference, row.until_height)
     elif row is not None:
         books.put(WithdrawnStake, WithdrawnStake.key(reference), None)
     return 1
 
 
-def _schedule_forgetting(books: Books, place: BlockContext, stake: bytes, height: int) -> None:
-    wait_ms = (height - place.height) * SLOTS_PER_BLOCK * place.spec.parameters.slot_ms
-    schedule(books, place.time_ms + wait_ms, DueKind.FORGET_STAKE, stake)
+def _schedule_forgetting(books: Books, block: BlockContext, stake: bytes, height: int) -> None:
+    wait_ms = (height - block.height) * SLOTS_PER_BLOCK * block.spec.parameters.slot_ms
+    schedule(books, block.time_ms + wait_ms, DueKind.FORGET_STAKE, stake)
 
 
-def _remember_withdrawal(books: Books, place: BlockContext, stake: bytes, amount: int) -> None:
-    until_height = place.height + FORK_HORIZON + place.spec.parameters.finality_depth
+def _remember_withdrawal(books: Books, block: BlockContext, stake: bytes, amount: int) -> None:
+    until_height = block.height + FORK_HORIZON + block.spec.parameters.finality_depth
     if books.row(WithdrawnStake, WithdrawnStake.key(stake)) is None:
-        _schedule_forgetting(books, place, stake, until_height)
+        _schedule_forgetting(books, block, stake, until_height)
     books.put(WithdrawnStake, WithdrawnStake.key(stake), WithdrawnStake(amount, until_height))
 
 
@@ -111,11 +111,11 @@ def issue_native(books: Books, account: bytes, amount: int) -> None:
     books.put_native_balance(account, books.native_balance(account) + amount)
 
 
-def _require_unfrozen(books: Books, place: BlockContext, account: bytes) -> None:
+def _require_unfrozen(books: Books, block: BlockContext, account: bytes) -> None:
     """Refuse with ``order_stops`` if a freeze of all assets stands over the account or its party (pos and dpos)."""
     for subject in dict.fromkeys((account, holder_of(books, account))):
         for key, row in books.rows(NativeFreeze, NativeFreeze.prefix(subject)):
-            if (row.all_accounts or subject == account) and not 0 < row.expires_ms < place.time_ms:
+            if (row.all_accounts or subject == account) and not 0 < row.expires_ms < block.time_ms:
                 raise Refused(Reason.ORDER_STOPS, rule=name_of(key[33:65]))
 
 
@@ -133,14 +133,14 @@ class PayRule:
     def must_sign(self, books: Books, operation: tx.Pay) -> Iterator[bytes]:
         yield operation.source
 
-    def execute(self, books: Books, operation: tx.Pay, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Pay, block: BlockContext) -> None:
         source, target, amount = operation.source, operation.target, operation.amount
         require_amount(amount)
         if source == target:
             raise Refused(Reason.SAME_ACCOUNT)
         require_account(books, target)
         require_no_program(books, target)  # It has no way to spend native money.
-        _require_unfrozen(books, place, source)
+        _require_unfrozen(books, block, source)
         free, there = require_native_balance(books, source, amount), books.native_balance(target)
         require_no_overflow(there, amount)
         books.put_native_balance(source, free - amount)
@@ -163,21 +163,21 @@ class StakeRule:
     def must_sign(self, books: Books, operation: tx.Stake) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: tx.Stake, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Stake, block: BlockContext) -> None:
         account, amount, key = operation.account, operation.amount, operation.key
-        if place.spec.engine not in STAKED_ENGINES:
+        if block.spec.engine not in STAKED_ENGINES:
             raise Refused(Reason.WRONG_ENGINE)
         require_amount(amount)
         if books.stake(operation.id) is not None:
             raise Refused(Reason.STAKE_EXISTS)
         if (withdrawn := books.row(WithdrawnStake, WithdrawnStake.key(operation.id))) and withdrawn.amount != amount:
             raise Refused(Reason.STAKE_EXISTS, rule="withdrawn recently: use another salt")
-        _require_unfrozen(books, place, account)
+        _require_unfrozen(books, block, account)
         free = require_native_balance(books, account, amount)
         behind = books.staked(key)
         require_no_overflow(behind.amount, amount)
         books.put_native_balance(account, free - amount)
-        books.put_stake(operation.id, Stake(account, amount, place.height, key))
+        books.put_stake(operation.id, Stake(account, amount, block.height, key))
         books.put_staked(key, Staked(behind.amount + amount, behind.rows + 1))
         rerank(books, key, behind.amount)
         add_to_total(books, key, amount)
@@ -199,7 +199,7 @@ class UnstakeRule:
     def must_sign(self, books: Books, operation: tx.Unstake) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: tx.Unstake, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: tx.Unstake, block: BlockContext) -> None:
         row = books.stake(operation.stake)
         if row is None or row.account != operation.account:
             raise Refused(Reason.UNKNOWN_STAKE)
@@ -209,7 +209,7 @@ class UnstakeRule:
         books.put_stake(operation.stake, None)
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
         rerank(books, row.key, behind.amount)
-        add_to_total(books, row.key, -row.amount, coin_age(row, place.height, place.spec.parameters.coin_age_cap))
+        add_to_total(books, row.key, -row.amount, coin_age(row, block.height, block.spec.parameters.coin_age_cap))
         books.put_native_balance(row.account, free + row.amount)
-        if place.spec.engine == "pos" and place.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
-            _remember_withdrawal(books, place, operation.stake, row.amount)
+        if block.spec.engine == "pos" and block.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
+            _remember_withdrawal(books, block, operation.stake, row.amount)

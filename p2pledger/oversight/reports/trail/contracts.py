@@ -112,15 +112,15 @@ def executions_of(identifier: bytes, header: Header, before: Readable, after: Bo
     row, last = (books.row(ContractRow, ContractRow.key(identifier)) for books in (Books(before), after))
     if row is None or last is None:
         return ()
-    place = BlockContext(header.height, header.time_ms, cast(Any, None), header.protocol_version)  # Only for its gates.
+    block = BlockContext(header.height, header.time_ms, cast(Any, None), header.protocol_version)  # Only for its gates.
     found, end = [], State.decode(last.state).time
     with suppress(InvalidInput, Refused):
         while row.state != last.state and (state := State.decode(row.state)).time <= end:
-            inputs = _DayByDay(before, row.terms.greatest_age, place.rules_version, has_basis=bool(row.basis_ms))
-            contract, opening = row.contract(Books(inputs), place), _state_text(state)
+            inputs = _DayByDay(before, row.terms.greatest_age, block.rules_version, has_basis=bool(row.basis_ms))
+            contract, opening = row.contract(Books(inputs), block), _state_text(state)
             if contract.due_after(state) is None:
                 break
-            (events, state), seen = fix_next(place, contract, state, row.signed_ms, _step)
+            (events, state), seen = fix_next(block, contract, state, row.signed_ms, _step)
             seen = seen or [(key[1:33], PublishedValue.decode(data)) for key, data in inputs.found.items()]
             observed = tuple(_observation(after, *each) for each in seen)
             found.append(

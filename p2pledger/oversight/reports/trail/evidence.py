@@ -109,7 +109,7 @@ def _may_read(read: Reading, block: Candidates, table: Table, key: bytes) -> boo
     if table in OF_INSTRUCTIONS:
         own = Books(block.after).row(InstructionRow, key[:32]) or Books(block.before).row(InstructionRow, key[:32])
     for state in (read.version, block.after, block.before) if own else ():
-        then = read if state is read.version else Reading(state, read.place, read.reader, read.scope)
+        then = read if state is read.version else Reading(state, read.block, read.reader, read.scope)
         if own and (row := then.books.row(InstructionRow, key[:32])) and row.trade_day == own.trade_day:
             if table is Table.LEGS:
                 legs = legs_of(then.books, key[:32])

@@ -41,7 +41,7 @@ def indexed_evidence(past: Past, read: Reading, subject: Subject, after: int) ->
 
     Raises Pruned if the index lacks one of them.
     """
-    index, last = past.index, read.place.height
+    index, last = past.index, read.block.height
     past.require_state(max(after, subject.entry_height - 1))
     after = max(after, subject.entry_height - 1) if subject.kind == "contract" else after
     blocks = _of_record if subject.kind in RECORDS else _of_period

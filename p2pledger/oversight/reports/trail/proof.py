@@ -164,13 +164,13 @@ def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -
     """
     if subject.last_height:
         read = reading_at(past, subject.last_height, read.scope)
-    after = min(after, read.place.height)
+    after = min(after, read.block.height)
     for mark in subject.marks if subject.kind == "instruction" else ():  # An earlier trade may have had its identifier.
-        after = max([after, *retirement_of(past.index, (Table.INSTRUCTIONS, mark), read.place.height)])
+        after = max([after, *retirement_of(past.index, (Table.INSTRUCTIONS, mark), read.block.height)])
     if subject.kind == "contract":
         after = max(after, subject.entry_height - 1)
     elif subject.kind == "instruction" and is_indexed(past, subject, after):
-        after = min(marked_heights(past.index, subject, after, read.place.height), default=after + 1) - 1
+        after = min(marked_heights(past.index, subject, after, read.block.height), default=after + 1) - 1
     return read, after
 
 
@@ -201,7 +201,7 @@ def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> I
 
 
 def _indexed_records(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[_Record]:
-    last, index, turns, followed = read.place.height, past.index, past.turns(), set[_Place]()
+    last, index, turns, followed = read.block.height, past.index, past.turns(), set[_Place]()
     steps, trees = indexed_evidence(past, read, subject, after), Trees(index, after, last)
     evidence = next(steps, None)
     for height in range(after + 1, past.finals.newest_height() + 1):
@@ -243,7 +243,7 @@ def _final_record(past: Past, header: Header, turns: Sequence[ValidatorSetProof]
 
 
 def _replayed_records(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[_Record]:
-    last, turns, followed = read.place.height, past.turns(), set[_Place]()
+    last, turns, followed = read.block.height, past.turns(), set[_Place]()
     opening: core.Version | None = None
     below: Replayed | None = None
     for block in replay(past, past.finals.newest_height(), after):

@@ -45,7 +45,7 @@ def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterat
     if is_indexed(past, subject, after):
         yield from (step_of(each, read.scope, subject) for each in indexed_evidence(past, read, subject, after))
         return
-    for block in replay(past, read.place.height, after):
+    for block in replay(past, read.block.height, after):
         if block.header.height > after and (evidence := evidence_of(block, subject, read)):
             yield step_of(evidence, read.scope, subject)
 

@@ -154,7 +154,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
         references = {row.name for key, row in rows if concerns(read, key, row)}
         hint = suggest_closest(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or a reference"
         what = (
-            f"there is no {kind or 'instrument, party, instruction or contract'} {text!r} at height {read.place.height}"
+            f"there is no {kind or 'instrument, party, instruction or contract'} {text!r} at height {read.block.height}"
         )
         base = past.index.base if past and kind in ("", "instruction") else 0
         why = f"this index begins at height {base}, and knows no instruction that had retired by then" if base else ""
@@ -172,7 +172,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
 
 def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
     """Return the instructions that a text names. Retired ones are returned only if none in the state matches."""
-    height = read.place.height
+    height = read.block.height
     named = dict(islice(instructions_named(past.index, text, height), _MAX_CANDIDATES)) if past else {}
     if past is None or past.index.marked_from > 0:  # Earlier entries have no marks.
         named |= dict.fromkeys(_in_state(read, text), height)
@@ -192,7 +192,7 @@ def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
 
 def _contracts(read: Reading, text: str, past: Past | None) -> list[Subject]:
     """Return the readable contracts that a text names. Retired ones are returned only if none in the state matches."""
-    height = read.place.height
+    height = read.block.height
     named = dict(islice(contracts_named(past.index, text, height), _MAX_CANDIDATES)) if past else {}
     if past is None or past.index.marked_from > 0:  # Earlier contracts have no marks.
         rows = read.books.rows(ContractRow, ContractRow.prefix())

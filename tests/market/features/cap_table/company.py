@@ -57,8 +57,8 @@ def define(world, asset, decimals=0, issuer="issuer"):
 
 
 def view(world, kind, name, *arguments, reader="issuer"):
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    return unpack(kind, views.view(world.version, place, key(reader).public_key, name, arguments))
+    block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    return unpack(kind, views.view(world.version, block, key(reader).public_key, name, arguments))
 
 
 def table(world, of=ISSUER, reader="issuer"):

@@ -125,5 +125,5 @@ def forward(**terms: Any) -> dict[str, Any]:
 
 
 def told(world: World, kind: type[Told], name: str, about: bytes) -> Told:
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    return unpack(kind, view(world.version, place, key("alice").public_key, name, (about,)))
+    block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    return unpack(kind, view(world.version, block, key("alice").public_key, name, (about,)))

@@ -68,8 +68,8 @@ def gains(world: World, before: dict[str, int]) -> dict[str, int]:
 
 def told(world: World, kind: type[T], name: str, *about: bytes | int) -> T:
     """What a view says to alice."""
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    return unpack(kind, view(world.version, place, key("alice").public_key, name, about))
+    block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    return unpack(kind, view(world.version, block, key("alice").public_key, name, about))
 
 
 def run_to(world: World, time_ms: int) -> None:

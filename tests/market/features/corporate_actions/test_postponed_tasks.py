@@ -29,8 +29,8 @@ def test_a_postponed_trade_stays_in_the_exposure_and_the_forecasts(has_indexes):
     world.wait_until((day + 3) * DAY_MS)
     carry_out(world, terms, until=Step.FUND)
     assert any(world.books.rows(Postponed))
-    place = BlockContext(world.height, world.now_ms, world.spec, NEWEST_RULES)
-    read = Reading(world.version, place, key("csdc").public_key)
+    block = BlockContext(world.height, world.now_ms, world.spec, NEWEST_RULES)
+    read = Reading(world.version, block, key("csdc").public_key)
     read.has_indexes = has_indexes
     assert [leg.amount for _, leg in matched_legs(read, {BOB})] == [10, 700]
     assert [(each.debtor, each.trades) for each in exposures(read, asset=CASH)] == [("bob", 7)]

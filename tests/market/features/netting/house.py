@@ -102,8 +102,8 @@ def run_until(world: World, phase: Phase) -> None:
 
 
 def read(world: World, kind: type[T], name: str, *arguments: Any, who: str = "sse") -> T:
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    return unpack(kind, view(world.version, place, key(who).public_key, name, arguments))
+    block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    return unpack(kind, view(world.version, block, key(who).public_key, name, arguments))
 
 
 def is_settled(world: World, identifier: bytes) -> bool:

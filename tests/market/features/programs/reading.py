@@ -14,9 +14,9 @@ from tests.market.small_market import key
 
 
 def ask(world, kind, name, *arguments, reader="alice"):
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     scope = views.Reader(world.version, key(reader).public_key, reader)
-    return unpack(kind, views.view(world.version, place, scope.key, name, arguments, scope))
+    return unpack(kind, views.view(world.version, block, scope.key, name, arguments, scope))
 
 
 def slot(world, program, number):

@@ -62,9 +62,9 @@ class CommitmentRow(PartRow):
     def spot(self) -> Spot:
         return Spot(Bucket.COMMITTED, self.reference)
 
-    def is_consent(self, place: BlockContext) -> bool:
+    def is_consent(self, block: BlockContext) -> bool:
         """Return whether the venue may use these units without the account's authority."""
-        return self.is_capped or not place.has(Gate.REVOKED_AUTHORITY_ENDS)
+        return self.is_capped or not block.has(Gate.REVOKED_AUTHORITY_ENDS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,55 +110,55 @@ class Position(PartRow):
             raise Refused(Reason.OVER_LIMIT, where + asset_text(self.asset))
         return replace(row, reserved=max(0, row.reserved - part)), part
 
-    def set_aside(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
+    def set_aside(self, books: Books, block: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
         """Move free units into the position. It refuses as ``move`` does."""
         account = self.account
-        move(books, place, Movement(self.asset, account, FREE_SPOT, account, row.spot, amount, Cause.OWNER, operation))
+        move(books, block, Movement(self.asset, account, FREE_SPOT, account, row.spot, amount, Cause.OWNER, operation))
 
-    def give_back(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
+    def give_back(self, books: Books, block: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
         """Return units from the position to the holder's free units. No guard refuses that."""
         if amount:
             asset, account = self.asset, self.account
-            move(books, place, Movement(asset, account, row.spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
+            move(books, block, Movement(asset, account, row.spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
 
 
-def new_position(books: Books, place: BlockContext, position: Position) -> CommitmentRow:
+def new_position(books: Books, block: BlockContext, position: Position) -> CommitmentRow:
     """Return the first row of a position, for the caller to write."""
     books.put(Position, Position.key(position.reference), position)
-    request_indexing(books, place, CommitmentRow.table)
+    request_indexing(books, block, CommitmentRow.table)
     return CommitmentRow(position.reference)
 
 
 def open_position(
-    books: Books, place: BlockContext, position: Position, calendar_name: str, operation: int
+    books: Books, block: BlockContext, position: Position, calendar_name: str, operation: int
 ) -> CommitmentRow:
     """Return a position's row for today, for the caller to write. An open position keeps its end time."""
     calendar = require_calendar(books, calendar_name)
     row = position.read(books)
     if row is None:
-        row = new_position(books, place, position)
-    elif place.time_ms < row.ends_ms:
+        row = new_position(books, block, position)
+    elif block.time_ms < row.ends_ms:
         return row
     else:  # Scheduled tasks may have a backlog, but yesterday's units must not carry over.
-        row = return_unused(books, place, position, row, operation)
-    midnight_ms = calendar.time_ms(calendar.day_of(place.time_ms) + 1, 0)
-    ends_ms = min(max(midnight_ms, place.time_ms + 1), U64_MAX)
+        row = return_unused(books, block, position, row, operation)
+    midnight_ms = calendar.time_ms(calendar.day_of(block.time_ms) + 1, 0)
+    ends_ms = min(max(midnight_ms, block.time_ms + 1), U64_MAX)
     schedule(books, ends_ms, DueKind.RETURN_COMMITTED, row.reference)
     return replace(row, ends_ms=ends_ms)
 
 
 def return_unused(
-    books: Books, place: BlockContext, position: Position, row: CommitmentRow, operation: int
+    books: Books, block: BlockContext, position: Position, row: CommitmentRow, operation: int
 ) -> CommitmentRow:
     """Write a position's row, and release its unused units unless it is capped.
 
     The position ends if its day is over, or if it is neither capped nor has a reservation.
     """
-    if place.time_ms >= row.ends_ms or not (row.is_capped or row.reserved):
+    if block.time_ms >= row.ends_ms or not (row.is_capped or row.reserved):
         row = _ended(books, row)
     position.write(books, row)
     if not row.is_capped:
-        position.give_back(books, place, row, position.unused(books, row), operation)
+        position.give_back(books, block, row, position.unused(books, row), operation)
     return row
 
 
@@ -175,19 +175,19 @@ def _named(books: Books, reference: bytes) -> tuple[Position, CommitmentRow]:
     return position, row
 
 
-def return_due(books: Books, place: BlockContext, reference: bytes) -> int:
+def return_due(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: returns unused units when the day ends, or a trade ends without taking them."""
-    return_unused(books, place, *_named(books, reference), 0)
+    return_unused(books, block, *_named(books, reference), 0)
     return 1
 
 
-def end_position(books: Books, place: BlockContext, position: Position, row: CommitmentRow) -> None:
+def end_position(books: Books, block: BlockContext, position: Position, row: CommitmentRow) -> None:
     """End a position before its day does. Only the units of its open trades stay."""
-    return_unused(books, place, position, _ended(books, row), 0)
+    return_unused(books, block, position, _ended(books, row), 0)
 
 
-def end_for_order(books: Books, place: BlockContext, reference: bytes) -> None:
+def end_for_order(books: Books, block: BlockContext, reference: bytes) -> None:
     """End a position from which a regulatory order takes units. All of its units become free."""
     position, row = _named(books, reference)
     position.write(books, _ended(books, row))
-    position.give_back(books, place, row, position.units(books, row), Order.code)
+    position.give_back(books, block, row, position.units(books, row), Order.code)

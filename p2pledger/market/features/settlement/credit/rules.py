@@ -59,11 +59,11 @@ class SetLimitRule:
             if row is None or not row.is_active or row.grantor != operation.grantor:
                 yield operation.account
 
-    def execute(self, books: Books, operation: SetLimit, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: SetLimit, block: BlockContext) -> None:
         kind, grantor, account, asset = operation.kind, operation.grantor, operation.account, operation.asset
         require_account(books, account)
         require_asset(books, asset)
-        permissions.require(books, place, grantor, operation.code, asset=asset, amount=operation.limit)
+        permissions.require(books, block, grantor, operation.code, asset=asset, amount=operation.limit)
         _require_grantor(books, kind, grantor, account)
         key = limit_key(kind, account, asset, grantor)
         row = books.row(LimitRow, key)
@@ -71,7 +71,7 @@ class SetLimitRule:
             if row is not None and (row.is_active or row.used):
                 raise Refused(Reason.ALREADY_REGISTERED, "another grantor's credit line is active or in use")
             row = LimitRow(grantor)
-            request_indexing(books, place, LimitRow.table)
+            request_indexing(books, block, LimitRow.table)
         books.put(LimitRow, key, replace(row, is_active=True, limit=operation.limit))
         if kind is LimitKind.TRUST:
             set_account_flag(books, account, AccountFlag.TRUST_LIMITED, True)
@@ -90,9 +90,9 @@ class EndLimitRule:
     def must_sign(self, books: Books, operation: EndLimit) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: EndLimit, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: EndLimit, block: BlockContext) -> None:
         kind, by, account = operation.kind, operation.by, operation.account
-        permissions.require(books, place, by, operation.code)
+        permissions.require(books, block, by, operation.code)
         key = limit_key(kind, account, operation.asset, by)
         row = books.row(LimitRow, key)
         if row is None or not row.is_active or by not in (row.grantor, account):
@@ -105,7 +105,7 @@ class EndLimitRule:
             set_account_flag(books, account, AccountFlag.TRUST_LIMITED, has_more)
 
 
-def _require_position(books: Books, place: BlockContext, by: bytes, operation: CommitUnits | ReserveUnits) -> Position:
+def _require_position(books: Books, block: BlockContext, by: bytes, operation: CommitUnits | ReserveUnits) -> Position:
     account, venue, asset = operation.account, operation.venue, operation.asset
     require_amount(operation.amount)
     if account == venue:
@@ -113,7 +113,7 @@ def _require_position(books: Books, place: BlockContext, by: bytes, operation: C
     require_account(books, account)
     require_account(books, venue)
     kind = require_asset(books, asset).kind
-    permissions.require(books, place, by, operation.code, asset=asset, amount=operation.amount)
+    permissions.require(books, block, by, operation.code, asset=asset, amount=operation.amount)
     if not has_role(books, venue, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "units are set aside for venues only")
     if kind is AssetKind.SECURITY:
@@ -136,10 +136,10 @@ class CommitUnitsRule:
     def must_sign(self, books: Books, operation: CommitUnits) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: CommitUnits, place: BlockContext) -> None:
-        position = _require_position(books, place, operation.account, operation)
-        row = open_position(books, place, position, operation.calendar, operation.code)
-        position.set_aside(books, place, row, operation.amount, operation.code)
+    def execute(self, books: Books, operation: CommitUnits, block: BlockContext) -> None:
+        position = _require_position(books, block, operation.account, operation)
+        row = open_position(books, block, position, operation.calendar, operation.code)
+        position.set_aside(books, block, row, operation.amount, operation.code)
         position.write(books, replace(row, is_capped=True))
 
 
@@ -157,10 +157,10 @@ class ReserveUnitsRule:
     def must_sign(self, books: Books, operation: ReserveUnits) -> Iterator[bytes]:
         yield operation.venue
 
-    def execute(self, books: Books, operation: ReserveUnits, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: ReserveUnits, block: BlockContext) -> None:
         account, asset, code = operation.account, operation.asset, operation.code
-        position = _require_position(books, place, operation.venue, operation)
-        row = open_position(books, place, position, operation.calendar, code)
+        position = _require_position(books, block, operation.venue, operation)
+        row = open_position(books, block, position, operation.calendar, code)
         if not row.is_capped and books.row(AffirmationRow, affirmation_key(operation.venue, account)) is None:
             raise Refused(Reason.NOT_PERMITTED, "the account has not authorised the venue")
         needed = row.used + row.reserved + operation.amount
@@ -168,11 +168,11 @@ class ReserveUnitsRule:
         if missing > 0:
             if row.is_capped:
                 raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(asset)}")
-            position.set_aside(books, place, row, missing, code)
+            position.set_aside(books, block, row, missing, code)
         # Units that were frozen after they were set aside cannot be promised: try what settlement will do.
         mark = books.savepoint()
-        position.give_back(books, place, row, needed, code)
-        position.set_aside(books, place, row, needed, code)
+        position.give_back(books, block, row, needed, code)
+        position.set_aside(books, block, row, needed, code)
         books.roll_back_to(mark)
         position.write(books, replace(row, reserved=row.reserved + operation.amount))
 
@@ -191,16 +191,16 @@ class ReleaseUnitsRule:
     def must_sign(self, books: Books, operation: ReleaseUnits) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: ReleaseUnits, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: ReleaseUnits, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         if operation.by not in (operation.account, operation.venue):
             raise Refused(Reason.NOT_PERMITTED, "only the account and the venue release a position")
         position = Position(operation.account, operation.asset, operation.venue)
         row = position.read(books)
-        if row is None or place.time_ms >= row.ends_ms:
+        if row is None or block.time_ms >= row.ends_ms:
             raise Refused(Reason.UNKNOWN_LIMIT)
         is_authorised = books.row(AffirmationRow, affirmation_key(operation.venue, operation.account)) is not None
-        is_reservation = operation.by == operation.venue or not (is_authorised or row.is_consent(place))
+        is_reservation = operation.by == operation.venue or not (is_authorised or row.is_consent(block))
         most = row.reserved if is_reservation else position.unused(books, row)
         if operation.amount > most:
             there = amount_text(most, require_asset(books, operation.asset).decimals)
@@ -208,12 +208,12 @@ class ReleaseUnitsRule:
         if is_reservation:
             row = replace(row, reserved=most - (operation.amount or most))
         elif operation.amount:
-            position.give_back(books, place, row, operation.amount, operation.code)
-        elif row.reserved and not is_authorised and place.has(Gate.REVOKED_AUTHORITY_ENDS):
-            position.give_back(books, place, row, most, operation.code)  # The reservation rests on the commitment.
+            position.give_back(books, block, row, operation.amount, operation.code)
+        elif row.reserved and not is_authorised and block.has(Gate.REVOKED_AUTHORITY_ENDS):
+            position.give_back(books, block, row, most, operation.code)  # The reservation rests on the commitment.
         else:
             row = replace(row, is_capped=False)
-        return_unused(books, place, position, row, operation.code)
+        return_unused(books, block, position, row, operation.code)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

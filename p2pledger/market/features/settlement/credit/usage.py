@@ -128,7 +128,7 @@ def _freed(row: _Counted, amount: int) -> _Counted:
     return replace(row, used=row.used - amount, freed=min(row.freed + amount, U64_MAX))
 
 
-def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def use_commitments(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Charge a venue's new trade to the positions committed to it. Refuse with ``over_limit`` if a capped position is
     too small.
 
@@ -141,12 +141,12 @@ def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: I
     for index, leg in legs_to_fund(legs_of(books, identifier)).items():
         position, part = Position(leg.giver, leg.asset, row.by), 0
         commitment = position.read(books)
-        if commitment is not None and place.time_ms < commitment.ends_ms:
+        if commitment is not None and block.time_ms < commitment.ends_ms:
             commitment, part = position.draw(books, commitment, leg.amount, index)
             if part:
                 position.write(books, _used(commitment, part))
                 _put_use(books, identifier, index, UseRow(part))
-        is_consent = commitment is not None and commitment.is_consent(place)
+        is_consent = commitment is not None and commitment.is_consent(block)
         is_covered[leg.giver] = is_covered.get(leg.giver, True) and part == leg.amount and is_consent
     for giver, covered in is_covered.items():
         if covered and not (said := require_participant(books, identifier, giver)).affirmed:
@@ -173,7 +173,7 @@ def use_limits(books: Books, identifier: bytes, row: InstructionRow, *, by_firm:
 
 def require_room_for_charges(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     present: Sequence[LegRow],
@@ -189,7 +189,7 @@ def require_room_for_charges(
     try:
         for leg, covered in zip(charges, proceeds, strict=True):
             position, part = Position(leg.giver, leg.asset, row.by), 0
-            if (commitment := position.read(books)) and place.time_ms < commitment.ends_ms and covered < leg.amount:
+            if (commitment := position.read(books)) and block.time_ms < commitment.ends_ms and covered < leg.amount:
                 commitment, part = position.draw(books, commitment, leg.amount - covered)
                 position.write(books, _used(commitment, part))
             for key in limits_over(books, leg.giver, leg.taker, leg.asset, row.by, by_firm=True):
@@ -298,7 +298,7 @@ def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: byt
 
 
 def transform_usage(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, successors: Sequence[tuple[int, LegRow]]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, successors: Sequence[tuple[int, LegRow]]
 ) -> None:
     """Pass a trade's usage to its new legs, each with the number of the present leg that it replaces."""
     if books.is_empty(Table.CREDIT):
@@ -309,7 +309,7 @@ def transform_usage(
         _put_use(books, identifier, index, _NO_USE)
         if use.committed and (index, legs[index]) not in successors:
             reference = _position_for(books, row, legs[index], use)[1].reference
-            schedule(books, place.time_ms, DueKind.RETURN_COMMITTED, reference)
+            schedule(books, block.time_ms, DueKind.RETURN_COMMITTED, reference)
     for number, (index, leg) in enumerate(successors):
         old, use = legs[index], uses.get(index, _NO_USE)
         committed, *limits = (each * leg.amount // old.amount for each in (use.committed, *use.limits))
@@ -317,18 +317,18 @@ def transform_usage(
             use = _add_usage(books, row, leg, replace(use, committed=committed, limits=tuple(limits)), 1)
         else:
             committed = committed and _commit_outturn(
-                books, place, *_position_for(books, row, old, use), leg, committed
+                books, block, *_position_for(books, row, old, use), leg, committed
             )
-            use = _use_outturn(books, place, identifier, row, leg, replace(use, committed=committed))
+            use = _use_outturn(books, block, identifier, row, leg, replace(use, committed=committed))
         _put_use(books, identifier, number, use)
 
 
 def _use_outturn(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, leg: LegRow, use: UseRow
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, leg: LegRow, use: UseRow
 ) -> UseRow:
     """Count a leg in a new asset for the accounts of the old leg's usage, and return its own usage."""
     deliverer, receiver, venue = use.sides(row, leg)
-    by_firm = place.has(Gate.FIRMS_ARE_RESPONSIBLE)
+    by_firm = block.has(Gate.FIRMS_ARE_RESPONSIBLE)
     keys = limits_over(books, deliverer, receiver, leg.asset, venue, by_firm=by_firm)
     if by_firm:  # An allocation has other accounts than its block.
         keys += [x for x in limits_over(books, leg.giver, leg.taker, leg.asset, venue, by_firm=True) if x not in keys]
@@ -353,26 +353,26 @@ def _add_usage(books: Books, row: InstructionRow, leg: LegRow, use: UseRow, sign
 
 
 def _commit_outturn(
-    books: Books, place: BlockContext, source: Position, commitment: CommitmentRow, leg: LegRow, wanted: int
+    books: Books, block: BlockContext, source: Position, commitment: CommitmentRow, leg: LegRow, wanted: int
 ) -> int:
     """Move an outturn of committed units to the venue's position in its own asset. Return the amount."""
     position, account = Position(source.account, leg.asset, source.venue), source.account
     amount = min(wanted, amount_in(books, leg.asset, account, commitment.spot))
     if not amount:
         return 0
-    row = position.read(books) or new_position(books, place, position)
+    row = position.read(books) or new_position(books, block, position)
     position.write(books, row)
-    move(books, place, Movement(leg.asset, account, commitment.spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
+    move(books, block, Movement(leg.asset, account, commitment.spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
     try:  # By way of the free units, where a regulatory order that waits for them takes them.
         require_no_overflow(row.used, amount)
-        move(books, place, Movement(leg.asset, account, FREE_SPOT, account, row.spot, amount, Cause.SETTLEMENT, 0))
+        move(books, block, Movement(leg.asset, account, FREE_SPOT, account, row.spot, amount, Cause.SETTLEMENT, 0))
     except Refused:
         return 0
     position.write(books, _used(row, amount))
     return amount
 
 
-def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int) -> None:
+def draw_commitments(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, operation: int) -> None:
     """Move a trade's committed units to the free units, from which the caller takes them. It never refuses."""
     for index, leg, use in _uses(books, identifier):
         if use.committed:
@@ -380,11 +380,11 @@ def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: 
             position.write(books, _freed(commitment, use.committed))
             _put_use(books, identifier, index, replace(use, committed=0))
             there = min(use.committed, position.units(books, commitment))
-            place.effort.is_unusual |= there < use.committed
-            position.give_back(books, place, commitment, there, operation)
+            block.effort.is_unusual |= there < use.committed
+            position.give_back(books, block, commitment, there, operation)
 
 
-def draw_for_cycle(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> dict[bytes, int]:
+def draw_for_cycle(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> dict[bytes, int]:
     """Free a trade's committed units for a netting cycle, and record them so that ``recommit`` can undo it.
 
     Return the units by asset and deliverer (48 bytes).
@@ -395,7 +395,7 @@ def draw_for_cycle(books: Books, place: BlockContext, identifier: bytes, row: In
             there = min(use.committed, position.units(books, commitment))
             position.write(books, _freed(commitment, use.committed))
             _put_use(books, identifier, index, replace(use, committed=0, drawn=there))
-            position.give_back(books, place, commitment, there, 0)
+            position.give_back(books, block, commitment, there, 0)
     return drawn_for_cycle(books, identifier)
 
 
@@ -408,7 +408,7 @@ def drawn_for_cycle(books: Books, identifier: bytes) -> dict[bytes, int]:
     return found
 
 
-def recommit(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def recommit(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Commit again the units that ``draw_for_cycle`` took, once they are free, unless a regulatory order has reached
     them.
     """
@@ -422,7 +422,7 @@ def recommit(books: Books, place: BlockContext, identifier: bytes, row: Instruct
                     leg.asset, leg.giver, FREE_SPOT, leg.giver, commitment.spot, amount, Cause.SETTLEMENT, 0
                 )
                 require_no_overflow(commitment.used, amount)
-                move(books, place, back)
+                move(books, block, back)
             except Refused:
                 books.roll_back_to(mark)
                 amount = 0

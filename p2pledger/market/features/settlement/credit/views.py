@@ -73,7 +73,7 @@ def _limit_line(read: Reading, key: bytes, row: LimitRow) -> LimitLine:
 
 def _position_line(read: Reading, key: bytes, row: CommitmentRow) -> LimitLine:
     position = Position(key[1:33], key[33:49], key[49:])
-    is_active = read.place.time_ms < row.ends_ms
+    is_active = read.block.time_ms < row.ends_ms
     available = position.available(read.books, row) if is_active else 0
     return LimitLine(
         "committed", position.account, position.venue, position.asset, read.decimals(position.asset), is_active,

@@ -24,22 +24,22 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 
-def may_be_late(place: BlockContext, operation: Instruct) -> bool:
+def may_be_late(block: BlockContext, operation: Instruct) -> bool:
     is_bilateral = operation.origin is Origin.PARTY and bool(operation.counterparty)
     is_small = len(operation.legs) == operation.leg_count <= LEGS_IN_BASE_COST
-    return place.has(Gate.LATE_SIDES) and is_bilateral and is_small
+    return block.has(Gate.LATE_SIDES) and is_bilateral and is_small
 
 
-def require_timely(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
+def require_timely(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
     """Refuse a late instruction, unless it has matched. Its counterpart then shows that the trade is still open."""
-    if not may_be_late(place, operation):
+    if not may_be_late(block, operation):
         return
-    _require_no_forgotten_trade(books, place, identifier, operation)
+    _require_no_forgotten_trade(books, block, identifier, operation)
     assets, day = [leg.asset for leg in operation.legs], operation.trade_day
     missed = first_missed(books, assets, day)
     if day >= horizon_day(books) and not missed:
         return
-    place.effort.is_unusual = True
+    block.effort.is_unusual = True
     row = require_instruction(books, identifier)
     # The trade keys of its date may be gone, so only an equal common reference shows that no other trade has it.
     if not row.pair or (row.is_side and row.reference and not _has_named_trade(books, identifier, row)):
@@ -54,15 +54,15 @@ def require_timely(books: Books, place: BlockContext, identifier: bytes, operati
                 raise Refused(refusal.reason, leg_rule(index, refusal)) from None
 
 
-def _require_no_forgotten_trade(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
+def _require_no_forgotten_trade(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
     """Refuse a side whose common reference may name a trade that retired before it could get a trade key."""
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     days_before = upgrade.time_ms // DAY_MS - operation.settle_day
     if not (operation.own_reference and operation.reference and days_before > 0):
         return
-    place.effort.is_unusual = True
+    block.effort.is_unusual = True
     row = require_instruction(books, identifier)
-    may_have_retired = horizon_day(books) and days_before >= place.spec.parameters.retention_days
+    may_have_retired = horizon_day(books) and days_before >= block.spec.parameters.retention_days
     if may_have_retired and not (row.conflict or _has_named_trade(books, identifier, row)):
         raise Refused(Reason.BEFORE_WINDOW, "its common reference may name a trade retired under version 7")
 
@@ -75,30 +75,30 @@ def _has_named_trade(books: Books, identifier: bytes, side: InstructionRow) -> b
     return other.pair != identifier or other.reference == side.reference
 
 
-def is_too_late_to_match(calendar: CalendarRow, place: BlockContext, operation: Instruct) -> bool:
+def is_too_late_to_match(calendar: CalendarRow, block: BlockContext, operation: Instruct) -> bool:
     """Return whether a side has missed a strict cut-off, but may still name an existing trade."""
-    if not (may_be_late(place, operation) and operation.own_reference and (operation.reference or operation.venue)):
+    if not (may_be_late(block, operation) and operation.own_reference and (operation.reference or operation.venue)):
         return False
-    today = calendar.day_of(place.time_ms)
-    is_closed = calendar.is_business_day(today) and place.time_ms > calendar.cut_off_ms(today)
+    today = calendar.day_of(block.time_ms)
+    is_closed = calendar.is_business_day(today) and block.time_ms > calendar.cut_off_ms(today)
     return calendar.late is Lateness.REFUSE and operation.settle_day <= today and is_closed
 
 
-def require_before_cut_off(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
+def require_before_cut_off(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
     """Refuse a side that is too late to match, unless it has found an existing trade."""
     calendar = require_calendar(books, operation.calendar)
-    if is_too_late_to_match(calendar, place, operation):
+    if is_too_late_to_match(calendar, block, operation):
         _, trade = principal_of(books, identifier)
         if not (trade.conflict or trade.links):
-            raise day_refused(Reason.LATE, calendar, calendar.day_of(place.time_ms), place.time_ms, place.rules_version)
+            raise day_refused(Reason.LATE, calendar, calendar.day_of(block.time_ms), block.time_ms, block.rules_version)
 
 
-def may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
+def may_be_overdue(operation: Instruct, calendar: CalendarRow, block: BlockContext) -> bool:
     """Return whether an instruction may enter after its settlement date, which it keeps for matching and market claims.
 
     A venue may not: its instructions need no agreement, and the date decides who is entitled to income.
     """
-    if not place.has(Gate.PAST_SETTLEMENT_DATES) or operation.origin is not Origin.PARTY or not operation.counterparty:
+    if not block.has(Gate.PAST_SETTLEMENT_DATES) or operation.origin is not Origin.PARTY or not operation.counterparty:
         return False
     day = calendar.moved_on(operation.settle_day)[0]
-    return calendar.is_business_day(day) and place.time_ms <= expiry_ms(calendar, day)
+    return calendar.is_business_day(day) and block.time_ms <= expiry_ms(calendar, day)

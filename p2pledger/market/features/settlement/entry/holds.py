@@ -28,7 +28,7 @@ from p2pledger.primitives.frozen_records import replace
 
 
 def set_hold(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes, *, on: bool
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes, *, on: bool
 ) -> None:
     """Set or release a participant's hold on a principal instruction."""
     said = require_participant(books, identifier, account)
@@ -41,12 +41,12 @@ def set_hold(
     books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, held=on))
     row = replace(row, holds=row.holds + (1 if on else -1))
     if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
-        row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, place.time_ms))
-    put_instruction(books, identifier, with_held_attempt(books, place, identifier, row))
+        row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, block.time_ms))
+    put_instruction(books, identifier, with_held_attempt(books, block, identifier, row))
     if not on and row.settlement is Settlement.FAILING:
-        retry_released(books, place, identifier, row)
-    retry_in_real_time(books, place, identifier, row)
-    requeue(books, place, identifier)
+        retry_released(books, block, identifier, row)
+    retry_in_real_time(books, block, identifier, row)
+    requeue(books, block, identifier)
 
 
 def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[bytes]:
@@ -56,7 +56,7 @@ def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[byt
 
 
 def pass_holds(
-    books: Books, place: BlockContext, side: bytes, sender: bytes, trade: bytes, *, is_conflicting: bool = False
+    books: Books, block: BlockContext, side: bytes, sender: bytes, trade: bytes, *, is_conflicting: bool = False
 ) -> None:
     """Put the holds of a side's firm on its trade, unless that has settled. Refuse if they cannot stop it.
 
@@ -73,15 +73,15 @@ def pass_holds(
         own = own or [account for account in participants if holder_of(books, account) == holder_of(books, holder)]
         account = own[0] if own and holder not in own else holder
         before = require_participant(books, trade, account)
-        set_hold(books, place, trade, row, account, on=True)
+        set_hold(books, block, trade, row, account, on=True)
         if is_conflicting and (not before.held or before.held_for == side):
             books.put(AffirmationRow, affirmation_key(trade, account), replace(before, held=True, held_for=side))
 
 
-def take_back_holds(books: Books, place: BlockContext, side: bytes, trade: bytes) -> None:
+def take_back_holds(books: Books, block: BlockContext, side: bytes, trade: bytes) -> None:
     """Release the holds that a conflicting side has passed to a trade, if it has one, and so to its allocations."""
     for identifier in (trade, *allocations_of(books, trade)) if trade else ():
         for account, said in list(participants_of(books, identifier)):
             row = require_instruction(books, identifier) if said.held_for == side else None
             if row and row.is_open and row.due_kind != DueKind.CYCLE:
-                set_hold(books, place, identifier, row, account, on=False)
+                set_hold(books, block, identifier, row, account, on=False)

@@ -52,7 +52,7 @@ from p2pledger.primitives.reasons import Reason
 
 def take_legs(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     legs: Sequence[Leg],
@@ -82,7 +82,7 @@ def take_legs(
                     known.add(account)
             if leg.asset not in kinds:
                 kinds[leg.asset] = require_asset(books, leg.asset).kind
-                if kinds[leg.asset] is AssetKind.SECURITY and not (is_whole and may_match_late(place, row)):
+                if kinds[leg.asset] is AssetKind.SECURITY and not (is_whole and may_match_late(block, row)):
                     require_present_units(books, [leg.asset], row.trade_day)
                 if from_venue and kinds[leg.asset] is AssetKind.SECURITY:
                     require_on(books, leg.asset, holder_of(books, row.by))
@@ -96,45 +96,45 @@ def take_legs(
         )
     row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
     if row.legs_there == row.leg_count:
-        if from_venue and len(legs) < row.leg_count and place.has(Gate.REVOKED_AUTHORITY_ENDS):
+        if from_venue and len(legs) < row.leg_count and block.has(Gate.REVOKED_AUTHORITY_ENDS):
             row = without_authority(books, identifier, row, only_revoked=True)
-        if place.has(Gate.LABELLED_CHARGES):
+        if block.has(Gate.LABELLED_CHARGES):
             write_labels(books, identifier, row)
         if row.venue or row.otc:
             _require_valid_place(books, identifier, row)
-        _enter(books, place, identifier, row, is_changed=is_changed)
+        _enter(books, block, identifier, row, is_changed=is_changed)
     else:
         put_instruction(books, identifier, row)
 
 
-def _enter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_changed: bool) -> None:
+def _enter(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_changed: bool) -> None:
     """Accept an instruction whose legs are complete, and match it with its counterpart or let it wait for one."""
     calendar = require_calendar(books, row.calendar)
     row = moved_on(books, row)
-    day = settlement_day(calendar, row.effective_day, place.time_ms, place.rules_version)
+    day = settlement_day(calendar, row.effective_day, block.time_ms, block.rules_version)
     row = replace(
         row,
         processing=Processing.ACCEPTED,
-        entry=row.entry if row.entry != NEVER else Moment(place.height, place.time_ms),
+        entry=row.entry if row.entry != NEVER else Moment(block.height, block.time_ms),
         effective_day=day,
         settle_from_ms=calendar.opening_ms(day),
         calendar_version=calendar.version,
     )
-    if names_defaulter(books, place, identifier, row):
+    if names_defaulter(books, block, identifier, row):
         # A status, not a refusal: a venue's other trades in the same transaction stand.
-        place.effort.is_unusual = True
-        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
+        block.effort.is_unusual = True
+        terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
         return
     if row.origin is Origin.VENUE:
-        (place_report if place.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_report)(books, place, identifier, row)
+        (place_report if block.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_report)(books, block, identifier, row)
     elif not row.counterparty:
-        match_if_all_agree(books, place, identifier, row)
-    elif place.has(Gate.PLACE_OF_TRADE):
-        place_instruction(books, place, identifier, row, row.by if is_changed else b"")
-    elif place.has(Gate.FIRMS_MATCH):
-        legacy_placing.place_instruction(books, place, identifier, row)
+        match_if_all_agree(books, block, identifier, row)
+    elif block.has(Gate.PLACE_OF_TRADE):
+        place_instruction(books, block, identifier, row, row.by if is_changed else b"")
+    elif block.has(Gate.FIRMS_MATCH):
+        legacy_placing.place_instruction(books, block, identifier, row)
     else:
-        match_by_account(books, place, identifier, row)
+        match_by_account(books, block, identifier, row)
 
 
 def _require_valid_place(books: Books, identifier: bytes, row: InstructionRow) -> None:

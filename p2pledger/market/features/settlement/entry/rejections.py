@@ -58,21 +58,21 @@ def can_be_resent(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     return row.matched is Matched.UNMATCHED and rejection_of(books, identifier, row) is not None
 
 
-def reject(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
+def reject(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
     """Cancel an instruction for one participant, or without one for the ledger. The others' sides become rejected."""
     sides = {each: require_instruction(books, each) for each in (identifier, *row.followers)}
     reason, rule = (IsoReason.CANI, REJECTED_BY_PARTICIPANT) if account else (IsoReason.CANS, CANNOT_TRADE)
-    terminate(books, place, identifier, row, Processing.CANCELLED, reason, rule)
-    if not place.has(Gate.FIRMS_MATCH):
+    terminate(books, block, identifier, row, Processing.CANCELLED, reason, rule)
+    if not block.has(Gate.FIRMS_MATCH):
         return
     for each, side in sides.items():
         is_of_firm = bool(account) and holder_of(books, side.by) == holder_of(books, account)
         if not side.is_side or (is_of_firm and account != side.counterparty):
             continue
-        deadline_ms = min(side.deadline_ms, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS)
+        deadline_ms = min(side.deadline_ms, block.time_ms + MAX_UNMATCHED_DAYS * DAY_MS)
         _keep_until(books, each, side, deadline_ms)
         if each not in (identifier, row.pair):
-            side = _unlink(books, place, each, identifier)
+            side = _unlink(books, block, each, identifier)
         if side.matched is Matched.UNMATCHED and (key := key_of(books, each, side)):
             list_side(books, key, each)
 
@@ -82,7 +82,7 @@ def _keep_until(books: Books, identifier: bytes, side: InstructionRow, deadline_
     schedule(books, deadline_ms + 1, DueKind.REJECTION_EXPIRY, identifier)
 
 
-def _unlink(books: Books, place: BlockContext, identifier: bytes, principal: bytes) -> InstructionRow:
+def _unlink(books: Books, block: BlockContext, identifier: bytes, principal: bytes) -> InstructionRow:
     """Detach a side from its cancelled trade, with its firm's hold. Return its row."""
     trade, side = require_instruction(books, principal), require_instruction(books, identifier)
     links = b"".join(each for each in trade.followers if each not in (identifier, trade.pair))
@@ -94,7 +94,7 @@ def _unlink(books: Books, place: BlockContext, identifier: bytes, principal: byt
     side = replace(side, pair=b"", is_principal=True, holds=int(is_held))
     side = replace(side, matched=Matched.UNMATCHED, settlement=Settlement.PENDING)
     books.put(InstructionRow, identifier, side)
-    list_cancellation(books, place, identifier, side.trade_day)
+    list_cancellation(books, block, identifier, side.trade_day)
     return side
 
 
@@ -107,21 +107,21 @@ def end_rejection(books: Books, identifier: bytes, row: InstructionRow) -> None:
             unlist(books, identifier, row)
 
 
-def reopen(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def reopen(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Make a rejected side an unmatched one again. Return its row, unwritten."""
     end_rejection(books, identifier, row)
     for account, said in list(participants_of(books, identifier)):
         books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, cancels=False))
-    return with_expiry(books, place, identifier, replace(row, processing=Processing.ACCEPTED, rule="", cancels=0))
+    return with_expiry(books, block, identifier, replace(row, processing=Processing.ACCEPTED, rule="", cancels=0))
 
 
-def expire_rejection(books: Books, place: BlockContext, reference: bytes) -> int:
+def expire_rejection(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: lets a rejected side retire at its deadline. Outages extend that, as for a waiting side."""
     row = books.row(InstructionRow, reference)
     if row is None or (rejection := rejection_of(books, reference, row)) is None:
         return 1
     expires_ms = extended(books, row).expires_ms
-    if rejection.deadline_ms >= row.expires_ms and expires_ms >= place.time_ms:
+    if rejection.deadline_ms >= row.expires_ms and expires_ms >= block.time_ms:
         _keep_until(books, reference, row, expires_ms)
     else:
         end_rejection(books, reference, row)

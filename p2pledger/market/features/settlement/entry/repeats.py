@@ -38,22 +38,22 @@ class Repeated(Refused):
         self.repeated = repeated
 
 
-def require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -> None:
+def require_no_repeat(books: Books, block: BlockContext, operation: Instruct) -> None:
     """Refuse a side that has entered under another salt, as when it comes through two interfaces.
 
     The terms must be equal too, because a firm's systems may number their trades independently. Two FIX
     sessions never repeat each other, so one of the two salts must derive from the reference alone.
     """
-    for sender in _possible_senders(books, place, operation):
-        _require_not_sent_by(books, place, operation, sender)
+    for sender in _possible_senders(books, block, operation):
+        _require_not_sent_by(books, block, operation, sender)
 
 
-def _possible_senders(books: Books, place: BlockContext, operation: Instruct) -> list[bytes]:
+def _possible_senders(books: Books, block: BlockContext, operation: Instruct) -> list[bytes]:
     """Return the accounts that may have sent the same booking.
 
     An import sends a customer's trade from the firm's main account, and FIX and ISO 20022 from the sub-account.
     """
-    if not place.has(Gate.FIRMS_MATCH) or not operation.counterparty or operation.leg_count > LEGS_IN_BASE_COST:
+    if not block.has(Gate.FIRMS_MATCH) or not operation.counterparty or operation.leg_count > LEGS_IN_BASE_COST:
         return [operation.by]
     firm = holder_of(books, operation.by)
     if firm == holder_of(books, operation.counterparty):
@@ -66,21 +66,21 @@ def _accounts_of(books: Books, firm: bytes, legs: Iterable[Leg | LegRow]) -> set
     return {account for leg in legs for account in (leg.giver, leg.taker) if holder_of(books, account) == firm}
 
 
-def side_prefixes(books: Books, place: BlockContext, sender: bytes, trade_day: int, reference: str) -> Iterable[bytes]:
+def side_prefixes(books: Books, block: BlockContext, sender: bytes, trade_day: int, reference: str) -> Iterable[bytes]:
     """Return the identifiers, or their first bytes, of the first sides that may have an ``own_reference_subject``."""
     subject = own_reference_subject(sender, trade_day, reference)
-    derived = [derived_identifier(sender, reference)] if place.has(Gate.TRADE_RECORDS) else []
+    derived = [derived_identifier(sender, reference)] if block.has(Gate.TRADE_RECORDS) else []
     existing = (key for key in derived if (row := books.row(InstructionRow, key)) and subject in side_subjects(row))
     new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
     return islice(chain(existing, new, key_parts(books.state, REFERENCES_FOR_RULES, subject, b"")), MAX_SIMILAR)
 
 
-def _require_not_sent_by(books: Books, place: BlockContext, operation: Instruct, sender: bytes) -> None:
+def _require_not_sent_by(books: Books, block: BlockContext, operation: Instruct, sender: bytes) -> None:
     subject = own_reference_subject(sender, operation.trade_day, operation.own_reference)
     digest = operation.digest
-    firm = _compared_as(books, place, operation)
-    for part in side_prefixes(books, place, sender, operation.trade_day, operation.own_reference):
-        place.effort.is_unusual = True
+    firm = _compared_as(books, block, operation)
+    for part in side_prefixes(books, block, sender, operation.trade_day, operation.own_reference):
+        block.effort.is_unusual = True
         for key, row in islice(books.rows(InstructionRow, part), 2):
             is_same = subject in side_subjects(row) and firm(row.counterparty) == firm(operation.counterparty)
             is_same &= len({row.reference, operation.reference} - {""}) < 2
@@ -88,7 +88,7 @@ def _require_not_sent_by(books: Books, place: BlockContext, operation: Instruct,
             digests = row.legs_digest + row.former_digests + row.stated_digest
             if is_same and sender != operation.by and digest not in digests:
                 is_same = _has_own_accounts(books, key, row, operation)
-            if is_same and (digest in digests or has_terms(books, place, key, row, operation, operation.legs)):
+            if is_same and (digest in digests or has_terms(books, block, key, row, operation, operation.legs)):
                 raise Repeated(key)
 
 
@@ -100,9 +100,9 @@ def _has_own_accounts(books: Books, identifier: bytes, row: InstructionRow, side
     return _accounts_of(books, firm, legs_of(books, identifier)) == _accounts_of(books, firm, side.legs)
 
 
-def _compared_as(books: Books, place: BlockContext, side: Instruct | InstructionRow) -> Callable[[bytes], bytes]:
+def _compared_as(books: Books, block: BlockContext, side: Instruct | InstructionRow) -> Callable[[bytes], bytes]:
     """Return the function that maps an account to the firm or account that matching compares."""
-    if place.has(Gate.FIRMS_MATCH) and side.counterparty:
+    if block.has(Gate.FIRMS_MATCH) and side.counterparty:
         if holder_of(books, side.by) != holder_of(books, side.counterparty):
             return lambda account: account and holder_of(books, account)
     return bytes
@@ -120,7 +120,7 @@ def settled_in_parts(books: Books, identifier: bytes, row: InstructionRow) -> in
 
 def has_terms(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     side: Instruct | InstructionRow,
@@ -132,7 +132,7 @@ def has_terms(
     """
     if row.leg_count > LEGS_IN_BASE_COST or _OUTLINE(row) != _OUTLINE(side):
         return False
-    firm = _compared_as(books, place, side)
+    firm = _compared_as(books, block, side)
     ours, theirs = (
         sorted((firm(leg.giver), firm(leg.taker), leg.asset, leg.amount) for leg in each)
         for each in (legs_of(books, identifier), legs)

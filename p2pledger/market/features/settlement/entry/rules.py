@@ -126,43 +126,43 @@ class InstructRule:
     def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: Instruct, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: Instruct, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
         identifier = operation.id
         if books.row(InstructionRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
-        if place.has(Gate.FIRMS_MATCH):
-            operation = _with_implied_counterparty(books, place, operation)
+        if block.has(Gate.FIRMS_MATCH):
+            operation = _with_implied_counterparty(books, block, operation)
             if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
                 books.put(
                     MatchingUpgrade,
                     MatchingUpgrade.key(),
-                    MatchingUpgrade(terms_height=int(place.has(Gate.PLACE_OF_TRADE))),
+                    MatchingUpgrade(terms_height=int(block.has(Gate.PLACE_OF_TRADE))),
                 )
         if operation.own_reference:
-            require_no_repeat(books, place, operation)
-        row = _begin(books, place, identifier, operation)
-        take_legs(books, place, identifier, row, operation.legs)
-        require_before_cut_off(books, place, identifier, operation)
-        require_timely(books, place, identifier, operation)
+            require_no_repeat(books, block, operation)
+        row = _begin(books, block, identifier, operation)
+        take_legs(books, block, identifier, row, operation.legs)
+        require_before_cut_off(books, block, identifier, operation)
+        require_timely(books, block, identifier, operation)
 
 
-def _with_implied_counterparty(books: Books, place: BlockContext, operation: Instruct) -> Instruct:
+def _with_implied_counterparty(books: Books, block: BlockContext, operation: Instruct) -> Instruct:
     """Give a booking without a counterparty the one other firm that delivers in it, and so must agree anyway."""
     if operation.counterparty or not operation.own_reference or operation.origin is not Origin.PARTY:
         return operation
-    place.effort.is_unusual = True
+    block.effort.is_unusual = True
     others = [leg.giver for leg in operation.legs if holder_of(books, leg.giver) != holder_of(books, operation.by)]
     if len(operation.legs) < operation.leg_count or len({holder_of(books, account) for account in others}) != 1:
         return operation
     return replace(operation, counterparty=others[0])
 
 
-def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
+def _begin(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
     """Check an instruction's parties and dates, and write its participants and task. Return its row, unwritten."""
-    require_in_window(books, operation.settle_day if may_be_late(place, operation) else operation.trade_day)
+    require_in_window(books, operation.settle_day if may_be_late(block, operation) else operation.trade_day)
     origin = operation.origin
     if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
@@ -172,19 +172,19 @@ def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Inst
         if same_party(books, operation.by, operation.counterparty):
             raise Refused(Reason.SELF_TRADE)
     calendar = require_calendar(books, operation.calendar)
-    day, today = operation.settle_day, calendar.day_of(place.time_ms)
-    if place.effort.is_still_simple:
+    day, today = operation.settle_day, calendar.day_of(block.time_ms)
+    if block.effort.is_still_simple:
         is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
         is_odd |= bool(operation.counterparty) and is_program(books, operation.counterparty)
-        place.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
-    if day < today and may_be_overdue(operation, calendar, place):
+        block.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
+    if day < today and may_be_overdue(operation, calendar, block):
         day = calendar.business_day_from(today)
     if operation.settle_day < operation.trade_day or day < today:
-        raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, place.time_ms, place.rules_version)
-    if is_too_late_to_match(calendar, place, operation):
+        raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, block.time_ms, block.rules_version)
+    if is_too_late_to_match(calendar, block, operation):
         day = calendar.business_day_from(today + 1)
     day, moved = calendar.moved_on(day)
-    day = settlement_day(calendar, day, place.time_ms, place.rules_version)
+    day = settlement_day(calendar, day, block.time_ms, block.rules_version)
     row = InstructionRow(
         operation.by,
         origin,
@@ -210,7 +210,7 @@ def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Inst
     row = with_participant(books, identifier, row, operation.by, affirmed=True)
     if operation.counterparty:
         row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
-    return with_expiry(books, place, identifier, row)
+    return with_expiry(books, block, identifier, row)
 
 
 class AddLegsRule:
@@ -228,8 +228,8 @@ class AddLegsRule:
     def must_sign(self, books: Books, operation: AddLegs) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: AddLegs, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: AddLegs, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         row = require_instruction(books, operation.instruction)
         if operation.by != row.by:
             raise Refused(Reason.NOT_A_PARTICIPANT)
@@ -237,7 +237,7 @@ class AddLegsRule:
         if row.processing is not Processing.PENDING or operation.first != row.legs_there:
             raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
         require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
-        take_legs(books, place, operation.instruction, row, operation.legs)
+        take_legs(books, block, operation.instruction, row, operation.legs)
 
 
 class AffirmRule:
@@ -257,81 +257,81 @@ class AffirmRule:
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: Affirm, place: BlockContext) -> None:
-        permissions.require(books, place, operation.account, operation.code)
+    def execute(self, books: Books, operation: Affirm, block: BlockContext) -> None:
+        permissions.require(books, block, operation.account, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         said = require_participant(books, identifier, operation.account)
         require_revocable(row)
         if row.processing is not Processing.ACCEPTED:
             raise Refused(Reason.BAD_LEGS)
-        if not _is_right_digest(books, place, operation, identifier, row):
+        if not _is_right_digest(books, block, operation, identifier, row):
             raise Refused(Reason.BAD_LEGS)
-        if place.effort.is_still_simple:
+        if block.effort.is_still_simple:
             is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict or said.held_for)
             is_odd |= has_unusual_rows(books, row)
-            place.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
-        if place.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, place, operation, identifier, row, said):
+            block.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
+        if block.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, block, operation, identifier, row, said):
             return
         if said.affirmed:
             return
         read_converting_assets(books, identifier)
-        if names_defaulter(books, place, identifier, row):
+        if names_defaulter(books, block, identifier, row):
             raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
         if row.matched is not Matched.MATCHED:
             require_unexpelled(books, [row.by])
         books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:
-            use_limits(books, identifier, row, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
-            row = with_agreed_attempt(books, place, identifier, row)
+            use_limits(books, identifier, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
+            row = with_agreed_attempt(books, block, identifier, row)
             put_instruction(books, identifier, row)
-            note_agreement(books, place, identifier, row, operation.account)
+            note_agreement(books, block, identifier, row, operation.account)
         elif not row.counterparty:
-            match_if_all_agree(books, place, identifier, row, operation.account)
+            match_if_all_agree(books, block, identifier, row, operation.account)
         elif operation.account == row.counterparty:
-            match_affirmed(books, place, identifier, row, is_separate=operation.separate)
+            match_affirmed(books, block, identifier, row, is_separate=operation.separate)
         else:
             put_instruction(books, identifier, row)
 
 
 def _answers_doubt(
-    books: Books, place: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow, said: AffirmationRow
+    books: Books, block: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow, said: AffirmationRow
 ) -> bool:
     """Place a report in doubt, or the sender's own side without a place, as a separate trade. Return whether it is one.
 
     For a side, this is the answer of programs that cannot state a place of trade.
     """
-    place.effort.is_unusual |= row.is_unmatched and operation.separate and said.affirmed
+    block.effort.is_unusual |= row.is_unmatched and operation.separate and said.affirmed
     is_own_side = row.is_side and operation.account == row.by and operation.separate and not (row.venue or row.otc)
     if not row.is_unmatched or not (is_own_side or row.origin is Origin.VENUE):
         return False
-    place.effort.is_unusual = True
-    require_able_to_trade(books, place, identifier, row)
+    block.effort.is_unusual = True
+    require_able_to_trade(books, block, identifier, row)
     key = subject_of(books, identifier, row)
     if key is None or not key.bit_of(books, operation.account):
         raise Refused(Reason.NOT_A_PARTICIPANT, "only its firms say whether it is a separate trade")
     if is_own_side:
-        place_instruction(books, place, identifier, replace(withdraw(books, place, identifier, row), otc=True), row.by)
+        place_instruction(books, block, identifier, replace(withdraw(books, block, identifier, row), otc=True), row.by)
         return True
     if not row.conflict or not operation.separate:
         why = f"it may be your trade {row.conflict.hex()[:16]}" if row.conflict else row.rule
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, why)
     row = carry(books, identifier, row, operation.account, AffirmationRow(True))
-    place_report(books, place, identifier, row, is_separate=True)
+    place_report(books, block, identifier, row, is_separate=True)
     return True
 
 
 def _is_right_digest(
-    books: Books, place: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow
+    books: Books, block: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow
 ) -> bool:
     """Return whether a digest is that of the trade, or of the account's own firm's side as that was stated."""
     account, digest = operation.account, operation.legs
     if digest == row.legs_digest:
         return True
-    if place.has(Gate.AFFIRM_WITHOUT_FEES) and is_digest_for(books, identifier, row, account, digest):
+    if block.has(Gate.AFFIRM_WITHOUT_FEES) and is_digest_for(books, identifier, row, account, digest):
         return True
     side = require_instruction(books, operation.instruction)
-    if not place.has(Gate.FIRMS_MATCH) or holder_of(books, account) != holder_of(books, side.by):
+    if not block.has(Gate.FIRMS_MATCH) or holder_of(books, account) != holder_of(books, side.by):
         return False
     if digest not in (side.legs_digest, side.stated_digest):
         return False
@@ -360,9 +360,9 @@ class CorrectInstructionRule:
     def must_sign(self, books: Books, operation: CorrectInstruction) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: CorrectInstruction, place: BlockContext) -> None:
+    def execute(self, books: Books, operation: CorrectInstruction, block: BlockContext) -> None:
         for code in (operation.code, Instruct.code):
-            permissions.require(books, place, operation.by, code)
+            permissions.require(books, block, operation.by, code)
         identifier, legs = operation.instruction, operation.legs
         old = require_instruction(books, identifier)
         if operation.by != old.by:
@@ -377,13 +377,13 @@ class CorrectInstructionRule:
             raise Refused(Reason.BAD_LEGS, "it is incomplete, too large or transformed: cancel it")
         require_unexpelled(books, [side for leg in legs for side in (leg.giver, leg.taker)])
         counterparty = operation.counterparty or old.counterparty
-        holders = _holders_after_correction(books, place, old, operation)
+        holders = _holders_after_correction(books, block, old, operation)
         keeps_place = False
-        if place.has(Gate.FIRMS_MATCH):
+        if block.has(Gate.FIRMS_MATCH):
             keeps_place = old.is_unmatched and not old.conflict and _keeps_trade(books, old, operation)
             end_rejection(books, identifier, old)
             unlist(books, identifier, old)
-            take_back_holds(books, place, identifier, old.conflict)
+            take_back_holds(books, block, identifier, old.conflict)
         close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
         for account, _ in list(participants_of(books, identifier)):
             books.put(AffirmationRow, affirmation_key(identifier, account), None)
@@ -393,8 +393,8 @@ class CorrectInstructionRule:
         restated = Instruct(old.by, bytes(16), old.origin, counterparty, *terms, len(legs), legs, old.own_reference)
         stating = operation if operation.venue or operation.otc else old
         restated = replace(restated, venue=stating.venue, otc=stating.otc)
-        row = _begin(books, place, identifier, restated)
-        has_same_terms = place.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old, restated)
+        row = _begin(books, block, identifier, restated)
+        has_same_terms = block.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old, restated)
         row = replace(row, entry=old.entry if has_same_terms else NEVER)
         for account in holders:
             row = with_participant(books, identifier, row, account, affirmed=False)
@@ -402,10 +402,10 @@ class CorrectInstructionRule:
         row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
         row = replace(row, first_trade_day=old.first_trade_day or old.trade_day)
         is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old)
-        take_legs(books, place, identifier, row, legs, is_changed=is_changed)
-        require_before_cut_off(books, place, identifier, restated)
+        take_legs(books, block, identifier, row, legs, is_changed=is_changed)
+        require_before_cut_off(books, block, identifier, restated)
         if not keeps_place:
-            require_timely(books, place, identifier, restated)
+            require_timely(books, block, identifier, restated)
 
 
 def _has_same_terms(books: Books, old: InstructionRow, restated: Instruct) -> bool:
@@ -425,7 +425,7 @@ def _keeps_trade(books: Books, old: InstructionRow, operation: CorrectInstructio
 
 
 def _holders_after_correction(
-    books: Books, place: BlockContext, old: InstructionRow, operation: CorrectInstruction
+    books: Books, block: BlockContext, old: InstructionRow, operation: CorrectInstruction
 ) -> list[bytes]:
     """Return the accounts whose holds stay. The sender takes over those of its firm's accounts that drop out."""
     counterparty = operation.counterparty or old.counterparty
@@ -433,7 +433,7 @@ def _holders_after_correction(
     if not held:
         return []
     holders = held & {old.by, counterparty}
-    if place.has(Gate.FIRMS_MATCH):
+    if block.has(Gate.FIRMS_MATCH):
         staying = {counterparty, *(leg.giver for leg in operation.legs)}
         own = holders_of_firm(books, operation.instruction, old.by)
         holders |= {account if account in staying else old.by for account in own}
@@ -456,12 +456,12 @@ class SetHoldRule:
     def must_sign(self, books: Books, operation: SetHold) -> Iterator[bytes]:
         yield operation.party
 
-    def execute(self, books: Books, operation: SetHold, place: BlockContext) -> None:
-        permissions.require(books, place, operation.party, operation.code)
+    def execute(self, books: Books, operation: SetHold, block: BlockContext) -> None:
+        permissions.require(books, block, operation.party, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         require_participant(books, identifier, operation.party)
         require_no_conflict(books, identifier, row)
-        set_hold(books, place, identifier, row, operation.party, on=operation.on)
+        set_hold(books, block, identifier, row, operation.party, on=operation.on)
 
 
 class CancelRule:
@@ -483,11 +483,11 @@ class CancelRule:
     def must_sign(self, books: Books, operation: Cancel) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: Cancel, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: Cancel, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         said = require_participant(books, identifier, operation.by)
-        if place.has(Gate.FIRMS_MATCH):
+        if block.has(Gate.FIRMS_MATCH):
             if row.rule == SUPERSEDED and row.is_side and operation.by == row.by:
                 raise Refused(Reason.INSTRUCTION_CLOSED, SUPERSEDED)
             side = require_instruction(books, operation.instruction)
@@ -503,18 +503,18 @@ class CancelRule:
             return  # Participants that cancel together succeed in any order.
         require_revocable(row)
         if row.origin is Origin.VENUE and row.rule == IN_DOUBT and operation.by != row.by:
-            cancel_in_doubt(books, place, identifier, row, operation.by)
+            cancel_in_doubt(books, block, identifier, row, operation.by)
             return
-        is_unbound = not said.affirmed and _may_reject(books, place, row, operation.by)
-        if is_unbound or _may_withdraw(books, place, identifier, row, operation.by):
+        is_unbound = not said.affirmed and _may_reject(books, block, row, operation.by)
+        if is_unbound or _may_withdraw(books, block, identifier, row, operation.by):
             books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
             row = replace(row, cancels=row.cancels + (not said.cancels))
-            reject(books, place, identifier, row, operation.by)
+            reject(books, block, identifier, row, operation.by)
             return
         if row.matched is Matched.UNMATCHED:
             if operation.by != row.by:
                 raise Refused(Reason.NOT_A_PARTICIPANT, "its maker alone cancels what is not matched")
-            terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+            terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANI)
             return
         if row.is_bilateral and operation.by not in (row.by, row.counterparty):
             raise Refused(Reason.NOT_A_PARTICIPANT, "both parties cancel what is matched")
@@ -522,24 +522,24 @@ class CancelRule:
             return
         books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
         row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
-        if _all_cancel(books, identifier, row) or _sides_cancel(books, place, identifier, row):
-            terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+        if _all_cancel(books, identifier, row) or _sides_cancel(books, block, identifier, row):
+            terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANI)
         else:
             put_instruction(books, identifier, row)
 
 
-def _may_reject(books: Books, place: BlockContext, row: InstructionRow, account: bytes) -> bool:
+def _may_reject(books: Books, block: BlockContext, row: InstructionRow, account: bytes) -> bool:
     """Return whether an account that has not affirmed may reject. No party escapes a match by another account."""
-    if not place.has(Gate.INSTRUCTIONS_CAN_BE_REJECTED):
+    if not block.has(Gate.INSTRUCTIONS_CAN_BE_REJECTED):
         return False
     has_matched = row.matched is Matched.MATCHED and row.origin is Origin.PARTY and row.counterparty
     bound = (row.by, row.counterparty) if has_matched else (row.by,)
     return holder_of(books, account) not in [holder_of(books, each) for each in bound]
 
 
-def _may_withdraw(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> bool:
+def _may_withdraw(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> bool:
     """Return whether a party's matched trade does not bind the others yet, and so does not bind the party either."""
-    if not place.has(Gate.FIRMS_MATCH) or not row.is_bilateral or row.matched is Matched.UNMATCHED:
+    if not block.has(Gate.FIRMS_MATCH) or not row.is_bilateral or row.matched is Matched.UNMATCHED:
         return False
     undecided = {holder_of(books, each) for each, said in participants_of(books, identifier) if not said.affirmed}
     return account in (row.by, row.counterparty) and bool(undecided - {holder_of(books, account)})
@@ -556,9 +556,9 @@ def _all_cancel(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     return row.cancels + not_needed == row.participants
 
 
-def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _sides_cancel(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Return whether all sides of a venue's failing trade want to cancel. A venue that only takes a fee is no side."""
-    if not place.has(Gate.SIDES_CANCEL_VENUE_TRADE):
+    if not block.has(Gate.SIDES_CANCEL_VENUE_TRADE):
         return False
     if row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
         return False
@@ -582,8 +582,8 @@ class AuthoriseVenueRule:
     def must_sign(self, books: Books, operation: AuthoriseVenue) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: AuthoriseVenue, place: BlockContext) -> None:
-        permissions.require(books, place, operation.account, operation.code)
+    def execute(self, books: Books, operation: AuthoriseVenue, block: BlockContext) -> None:
+        permissions.require(books, block, operation.account, operation.code)
         require_account(books, operation.venue)
         if not has_role(books, operation.venue, Role.VENUE):
             raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")

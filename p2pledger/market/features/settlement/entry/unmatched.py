@@ -24,32 +24,32 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.text.dates import DAY_MS
 
 
-def timeout_ms(place: BlockContext) -> int:
-    return place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS
+def timeout_ms(block: BlockContext) -> int:
+    return block.time_ms + MAX_UNMATCHED_DAYS * DAY_MS
 
 
-def with_expiry(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_expiry(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Schedule an unmatched instruction's expiry or timeout, whichever is earlier. Return the row, unwritten."""
-    if place.has(Gate.UNMATCHED_WAIT_IS_LIMITED) and timeout_ms(place) <= row.expires_ms:
-        return with_due(books, identifier, row, DueKind.UNMATCHED_TIMEOUT, timeout_ms(place))
+    if block.has(Gate.UNMATCHED_WAIT_IS_LIMITED) and timeout_ms(block) <= row.expires_ms:
+        return with_due(books, identifier, row, DueKind.UNMATCHED_TIMEOUT, timeout_ms(block))
     return with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
 
 
-def time_out_unaffirmed(books: Books, place: BlockContext, reference: bytes) -> int:
+def time_out_unaffirmed(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: cancels a venue's instruction that still lacks an affirmation. The cost is the number of legs."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or row.affirmed == row.participants:
         return 1
-    if not 0 < row.entry.time_ms <= place.time_ms - MAX_UNMATCHED_DAYS * DAY_MS:
+    if not 0 < row.entry.time_ms <= block.time_ms - MAX_UNMATCHED_DAYS * DAY_MS:
         return 1  # It reuses the identifier of a retired instruction.
-    terminate(books, place, reference, row, Processing.CANCELLED, IsoReason.CANS, "not affirmed in time")
+    terminate(books, block, reference, row, Processing.CANCELLED, IsoReason.CANS, "not affirmed in time")
     return row.leg_count
 
 
-def time_out_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
+def time_out_unmatched(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends an instruction that has stayed unmatched for too long. The cost is the number of legs."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or row.matched is Matched.MATCHED:
         return 1
-    close_unmatched(books, place, reference, row)
+    close_unmatched(books, block, reference, row)
     return max(1, row.legs_there)

@@ -82,13 +82,13 @@ class CoverCheck(PartRow):
         return self.balance[1:49]
 
 
-def checked_holdings(books: Books, place: BlockContext, legs: Sequence[LegRow], short: LegRow) -> list[bytes]:
+def checked_holdings(books: Books, block: BlockContext, legs: Sequence[LegRow], short: LegRow) -> list[bytes]:
     """Return the holdings to check at the cut-off, in order, after an attempt has found this leg short.
 
     The list includes the leg's own holding only if it includes all.
     """
     lacking = short.asset + short.giver
-    is_claimed = available_units(books, place, lacking) < free_units(books, lacking)
+    is_claimed = available_units(books, block, lacking) < free_units(books, lacking)
     if not is_claimed and short is legs[0] and require_asset(books, short.asset).kind is not AssetKind.MONEY:
         return []
     holdings = sorted(deliveries_of(legs), key=lambda each: require_asset(books, each[:16]).kind is AssetKind.MONEY)
@@ -97,12 +97,12 @@ def checked_holdings(books: Books, place: BlockContext, legs: Sequence[LegRow], 
     return holdings[: holdings.index(lacking)][:MAX_HOLDINGS]
 
 
-def available_units(books: Books, place: BlockContext, holding: bytes) -> int:
+def available_units(books: Books, block: BlockContext, holding: bytes) -> int:
     """Return the free units that belong to no customer, and are reserved for no debt."""
     asset, account = holding[:16], holding[16:]
     if not free_units(books, holding):
         return 0
-    return max(0, unreserved(books, place, account, asset) - allocated(books, account, asset))
+    return max(0, unreserved(books, block, account, asset) - allocated(books, account, asset))
 
 
 def _committed_units(books: Books, holding: bytes, commitment: bytes) -> int:
@@ -110,13 +110,13 @@ def _committed_units(books: Books, holding: bytes, commitment: bytes) -> int:
 
 
 def follow_balance(
-    books: Books, place: BlockContext, holding: bytes, commitment: bytes, calendar: str, day: int
+    books: Books, block: BlockContext, holding: bytes, commitment: bytes, calendar: str, day: int
 ) -> bytes:
     """Have a holding's balance copied until a day's cut-off, for one more check. Return the key of the copy."""
     key = CutOffBalance.key(holding, calendar_key(calendar), day.to_bytes(4), commitment[:12])
     checks = earlier.checks if (earlier := books.row(CutOffBalance, key)) else 0
-    available, committed = available_units(books, place, holding), _committed_units(books, holding, commitment)
-    balance = CutOffBalance(calendar, day, available, checks + 1, place.time_ms, commitment, committed)
+    available, committed = available_units(books, block, holding), _committed_units(books, holding, commitment)
+    balance = CutOffBalance(calendar, day, available, checks + 1, block.time_ms, commitment, committed)
     books.put(CutOffBalance, key, balance)
     return key
 
@@ -134,36 +134,36 @@ def reclaimed_holdings(parent: core.Version, version: core.Version) -> Iterator[
                 yield holding
 
 
-def copy_balance(before: Books, books: Books, place: BlockContext, holding: bytes) -> None:
+def copy_balance(before: Books, books: Books, block: BlockContext, holding: bytes) -> None:
     """After a block, update the copies of a balance whose cut-off has not passed, or still waits for a backlog."""
-    due_ms = min(next_due_ms(before.state) or place.time_ms, place.time_ms)
+    due_ms = min(next_due_ms(before.state) or block.time_ms, block.time_ms)
     for key, row in list(books.rows(CutOffBalance, CutOffBalance.prefix(holding))):
-        now_ms = after_backlog(before, place, row.calendar, due_ms).as_of_ms
+        now_ms = after_backlog(before, block, row.calendar, due_ms).as_of_ms
         if now_ms <= require_calendar(books, row.calendar).cut_off_ms(row.day):
-            _update_copy(books, place, key, row)
+            _update_copy(books, block, key, row)
 
 
-def close_day(books: Books, place: BlockContext, reference: bytes) -> int:
+def close_day(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: a check for an outage (``outages.py``).
 
     In the first block after the cut-off it follows the attempts that count as of the cut-off, and copies their results.
     """
     watch = books.row(Watch, Watch.key(reference))
-    if watch and place.parent is not None and books.scan_stored(Table.FAILS, CutOffBalance.prefix(), None, 1):
+    if watch and block.parent is not None and books.scan_stored(Table.FAILS, CutOffBalance.prefix(), None, 1):
         cut_off_ms = require_calendar(books, watch.calendar).cut_off_ms(watch.day)
-        is_first = watch.due_ms <= cut_off_ms + 1 <= place.time_ms
-        for holding in books.keys_changed(place.parent, Table.HOLDINGS) if is_first else ():
+        is_first = watch.due_ms <= cut_off_ms + 1 <= block.time_ms
+        for holding in books.keys_changed(block.parent, Table.HOLDINGS) if is_first else ():
             prefix = CutOffBalance.prefix(holding, calendar_key(watch.calendar), watch.day.to_bytes(4))
             for key, row in list(books.rows(CutOffBalance, prefix)):
-                _update_copy(books, place, key, row)
-    return watch_cut_off(books, place, reference)
+                _update_copy(books, block, key, row)
+    return watch_cut_off(books, block, reference)
 
 
-def _update_copy(books: Books, place: BlockContext, key: bytes, row: CutOffBalance) -> None:
+def _update_copy(books: Books, block: BlockContext, key: bytes, row: CutOffBalance) -> None:
     """Copy a balance, unless a reorganisation changes its units. The retry after that renews the checks."""
     asset, holding = key[1:17], key[1:49]
     if not asset_flags(books, asset) & AssetFlag.CLOSED and not timed_changes(books, asset, row.checked_ms):
-        available, committed = available_units(books, place, holding), _committed_units(books, holding, row.commitment)
+        available, committed = available_units(books, block, holding), _committed_units(books, holding, row.commitment)
         books.put(CutOffBalance, key, replace(row, available=available, committed=committed))
 
 

@@ -42,7 +42,7 @@ def after_cut_off_ms(calendar: CalendarRow, time_ms: int) -> int:
     return calendar.cut_off_ms(day) + 1
 
 
-def note_debt(books: Books, place: BlockContext, calendar: str, instruction: bytes, penalty: Penalty) -> None:
+def note_debt(books: Books, block: BlockContext, calendar: str, instruction: bytes, penalty: Penalty) -> None:
     """List a penalty as unpaid, and schedule its immediate collection if there is a mandate."""
     identifier = mandate_id(penalty.debtor, calendar, penalty.money)
     key = Debt.key(identifier, penalty.day.to_bytes(4, "big"), instruction, penalty.leg.to_bytes(2, "big"))
@@ -50,28 +50,28 @@ def note_debt(books: Books, place: BlockContext, calendar: str, instruction: byt
     mandate = books.row(Mandate, Mandate.key(identifier))
     if mandate is None:
         books.put(Mandate, Mandate.key(identifier), Mandate(penalty.debtor, calendar, penalty.money))
-    if (mandate and mandate.daily_limit) or responsible_broker(books, place, penalty.debtor):
-        schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
+    if (mandate and mandate.daily_limit) or responsible_broker(books, block, penalty.debtor):
+        schedule(books, block.time_ms, DueKind.COLLECT_PENALTIES, identifier)
 
 
-def responsible_broker(books: Books, place: BlockContext, account: bytes) -> bytes | None:
+def responsible_broker(books: Books, block: BlockContext, account: bytes) -> bytes | None:
     """Return the broker whose mandate also pays an account's penalties."""
-    return holder_of(books, account) if place.has(Gate.FIRMS_ARE_RESPONSIBLE) and customer_of(books, account) else None
+    return holder_of(books, account) if block.has(Gate.FIRMS_ARE_RESPONSIBLE) and customer_of(books, account) else None
 
 
-def present_to_broker(books: Books, place: BlockContext, identifier: bytes) -> None:
+def present_to_broker(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Schedule the collection from an indebted sub-account that its broker's mandate does not list yet."""
     mandate = books.row(Mandate, Mandate.key(identifier))
-    if mandate is not None and (broker := responsible_broker(books, place, mandate.account)):
+    if mandate is not None and (broker := responsible_broker(books, block, mandate.account)):
         key = IndebtedCustomer.key(mandate_id(broker, mandate.calendar, mandate.money), identifier)
         if books.row(IndebtedCustomer, key) is None:
-            schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
+            schedule(books, block.time_ms, DueKind.COLLECT_PENALTIES, identifier)
 
 
-def payers_of(books: Books, place: BlockContext, calendar: str, penalty: Penalty) -> list[bytes]:
+def payers_of(books: Books, block: BlockContext, calendar: str, penalty: Penalty) -> list[bytes]:
     """Return the accounts whose mandates pay a penalty, in that order; the debtor if there is no mandate."""
     accounts = [penalty.debtor]
-    broker = responsible_broker(books, place, penalty.debtor)
+    broker = responsible_broker(books, block, penalty.debtor)
     if broker and not same_party(books, broker, penalty.creditor):
         accounts.append(broker)
     mandates = (books.row(Mandate, Mandate.key(mandate_id(each, calendar, penalty.money))) for each in accounts)
@@ -86,19 +86,19 @@ def debts_of(books: Books, mandate: bytes, after: bytes = b"") -> Iterator[tuple
         yield key, debt, penalty
 
 
-def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
+def collect_penalties(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: collects a mandate's next debts, the last in part if necessary. The cost is their number."""
     mandate = books.row(Mandate, Mandate.key(reference))
-    broker = responsible_broker(books, place, mandate.account) if mandate else None
+    broker = responsible_broker(books, block, mandate.account) if mandate else None
     if mandate is None or not (mandate.daily_limit or broker):
         return 1
     debts = list(islice(debts_of(books, reference, mandate.after), DEBTS_AT_ONCE))
-    mandate, has_more = _debit(books, place, mandate, debts)
+    mandate, has_more = _debit(books, block, mandate, debts)
     if broker and debts:
-        has_more |= _debit_broker(books, place, broker, reference, mandate, debts[-1][0])
+        has_more |= _debit_broker(books, block, broker, reference, mandate, debts[-1][0])
     after = debts[-1][0] if has_more and len(debts) == DEBTS_AT_ONCE else b""
     if mandate.after_customer:
-        mandate = replace(mandate, after_customer=_schedule_customers(books, place, reference, mandate.after_customer))
+        mandate = replace(mandate, after_customer=_schedule_customers(books, block, reference, mandate.after_customer))
     books.put(Mandate, Mandate.key(reference), replace(mandate, after=after))
     has_debts = any(debts_of(books, reference))
     if broker:
@@ -106,25 +106,25 @@ def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> in
         books.put(IndebtedCustomer, key, IndebtedCustomer() if has_debts else None)
     if has_debts:
         calendar = require_calendar(books, mandate.calendar)
-        pause_ms = SLOT_MS if place.has(Gate.SETTLEMENT_QUEUE) else 0
-        again_ms = place.time_ms + pause_ms if after else after_cut_off_ms(calendar, place.time_ms)
+        pause_ms = SLOT_MS if block.has(Gate.SETTLEMENT_QUEUE) else 0
+        again_ms = block.time_ms + pause_ms if after else after_cut_off_ms(calendar, block.time_ms)
         schedule(books, again_ms, DueKind.COLLECT_PENALTIES, reference)
     return len(debts)
 
 
-def _schedule_customers(books: Books, place: BlockContext, mandate: bytes, after: bytes) -> bytes:
+def _schedule_customers(books: Books, block: BlockContext, mandate: bytes, after: bytes) -> bytes:
     """Schedule the collection from a broker's next indebted sub-accounts. Return the cursor; empty after the last."""
     keys = [key for key, _ in islice(books.rows(IndebtedCustomer, IndebtedCustomer.prefix(mandate), after), SLOT_TASKS)]
     for key in keys:
-        schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, key[33:65])
+        schedule(books, block.time_ms, DueKind.COLLECT_PENALTIES, key[33:65])
     if len(keys) < SLOT_TASKS:
         return b""
-    schedule(books, place.time_ms + SLOT_MS, DueKind.COLLECT_PENALTIES, mandate)
+    schedule(books, block.time_ms + SLOT_MS, DueKind.COLLECT_PENALTIES, mandate)
     return keys[-1]
 
 
 def _debit_broker(
-    books: Books, place: BlockContext, broker: bytes, reference: bytes, own: Mandate, last: bytes
+    books: Books, block: BlockContext, broker: bytes, reference: bytes, own: Mandate, last: bytes
 ) -> bool:
     """Pay a sub-account's next debts to others under its broker's mandate. Return whether it reached the last."""
     key = Mandate.key(mandate_id(broker, own.calendar, own.money))
@@ -132,16 +132,16 @@ def _debit_broker(
         return False
     unpaid = takewhile(lambda each: each[0] <= last, debts_of(books, reference, own.after))
     debts = [(at, debt, penalty) for at, debt, penalty in unpaid if not same_party(books, broker, penalty.creditor)]
-    mandate, has_more = _debit(books, place, mandate, debts)
+    mandate, has_more = _debit(books, block, mandate, debts)
     books.put(Mandate, key, mandate)
     return has_more
 
 
 def _debit(
-    books: Books, place: BlockContext, mandate: Mandate, debts: Sequence[tuple[bytes, Debt, Penalty]]
+    books: Books, block: BlockContext, mandate: Mandate, debts: Sequence[tuple[bytes, Debt, Penalty]]
 ) -> tuple[Mandate, bool]:
     """Pay debts under a mandate. Return it, for the caller to store, and whether it reached the last debt."""
-    account, money, today = mandate.account, mandate.money, place.time_ms // DAY_MS
+    account, money, today = mandate.account, mandate.money, block.time_ms // DAY_MS
     debited = mandate.debited if mandate.day == today else 0
     for key, debt, penalty in debts:
         free = books.holding(money, account).free - allocated(books, account, money)
@@ -152,7 +152,7 @@ def _debit(
         try:
             move(
                 books,
-                place,
+                block,
                 Movement(money, account, FREE_SPOT, penalty.creditor, FREE_SPOT, amount, Cause.OWNER, 0, purpose),
             )
         except Refused:

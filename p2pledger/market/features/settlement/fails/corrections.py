@@ -28,47 +28,47 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 
 
-def note_correction(books: Books, place: BlockContext) -> None:
-    if place.has(Gate.PENALTIES_BY_DATE) and any(books.rows(Debt)):
-        request_pass(books, place, DueKind.RESTATE_PENALTIES)
+def note_correction(books: Books, block: BlockContext) -> None:
+    if block.has(Gate.PENALTIES_BY_DATE) and any(books.rows(Debt)):
+        request_pass(books, block, DueKind.RESTATE_PENALTIES)
 
 
-def upgrade_penalties(books: Books, place: BlockContext) -> None:
+def upgrade_penalties(books: Books, block: BlockContext) -> None:
     """Bring the markets and debts of earlier rules under version 8."""
-    watch_earlier_markets(books, place)
-    note_correction(books, place)
+    watch_earlier_markets(books, block)
+    note_correction(books, block)
 
 
-def restate_page(books: Books, place: BlockContext, reference: bytes) -> int:
+def restate_page(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: restates a page of the unpaid penalties. Each costs 2."""
 
     def visit(key: bytes, debt: Debt) -> int:
-        _restate(books, place, key, debt)
-        present_to_broker(books, place, key[1:33])
+        _restate(books, block, key, debt)
+        present_to_broker(books, block, key[1:33])
         return 2
 
-    return advance_pass(books, place, DueKind.RESTATE_PENALTIES, Debt, visit)
+    return advance_pass(books, block, DueKind.RESTATE_PENALTIES, Debt, visit)
 
 
-def collect_restated(books: Books, place: BlockContext, reference: bytes) -> int:
+def collect_restated(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: collects a mandate's next debts, at the corrected prices."""
     mandate = books.row(Mandate, Mandate.key(reference))
     if mandate is not None and pass_of(books, DueKind.RESTATE_PENALTIES) is not None:
         debts = list(islice(debts_of(books, reference, mandate.after), DEBTS_AT_ONCE))
         for key, debt, _ in debts:
-            _restate(books, place, key, debt)
+            _restate(books, block, key, debt)
         if any(books.row(Debt, key) is None for key, _, _ in debts):  # Further debts have moved into the page.
-            schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, reference)
+            schedule(books, block.time_ms, DueKind.COLLECT_PENALTIES, reference)
             return len(debts)
-    return collect_penalties(books, place, reference)
+    return collect_penalties(books, block, reference)
 
 
-def _restate(books: Books, place: BlockContext, key: bytes, debt: Debt) -> None:
+def _restate(books: Books, block: BlockContext, key: bytes, debt: Debt) -> None:
     penalty = books.row(Penalty, debt.penalty)
     assert penalty is not None, "the state is broken: a debt without its penalty"
     calendar = require_calendar(books, require_instruction(books, debt.penalty[1:33]).calendar)
     try:
-        price, is_corrected = reference_price(books, place, calendar, debt.penalty[1:33], penalty)
+        price, is_corrected = reference_price(books, block, calendar, debt.penalty[1:33], penalty)
     except InvalidInput:
         return  # The price has retired, or the market has other publishers now.
     if is_corrected and (restated := with_amount(penalty, price)) != penalty:

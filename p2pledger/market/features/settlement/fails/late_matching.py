@@ -34,26 +34,26 @@ def _is_imported_history(books: Books, identifier: bytes, row: InstructionRow) -
     return is_settled and fail_rules_of(books, row.calendar) is None
 
 
-def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
+def note_agreement(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
     """If the account ``last`` has just completed an overdue trade, charge it, and rank the trade by its date.
 
     A trade that is agreed on its trade date is never overdue.
     """
-    if not place.has(Gate.PENALTIES_BY_DATE) or not row.is_agreed:
+    if not block.has(Gate.PENALTIES_BY_DATE) or not row.is_agreed:
         return
     calendar = require_calendar(books, row.calendar)
-    if place.time_ms <= calendar.cut_off_ms(row.settle_day) or calendar.day_of(place.time_ms) <= row.trade_day:
+    if block.time_ms <= calendar.cut_off_ms(row.settle_day) or calendar.day_of(block.time_ms) <= row.trade_day:
         return
     if _is_imported_history(books, identifier, row):
         return
-    place.effort.is_unusual = True
+    block.effort.is_unusual = True
     if not is_netted(books, row.calendar):
-        enqueue(books, place, identifier, row)
+        enqueue(books, block, identifier, row)
     rules = fail_rules_row(books, row.calendar)
     if rules is None or not rules.watched_from_ms or not last:
         return
     day = first_watched_day(books, calendar, rules, row.settle_day)
-    if calendar.cut_off_ms(day) < place.time_ms:
-        for each in penalties_for(books, place, rules.terms, legs_of(books, identifier), [last], day):
-            late = replace(each, status=PenaltyStatus.LATE, is_delivery=False, matched_ms=place.time_ms)
-            add_late_penalty(books, place, identifier, late)
+    if calendar.cut_off_ms(day) < block.time_ms:
+        for each in penalties_for(books, block, rules.terms, legs_of(books, identifier), [last], day):
+            late = replace(each, status=PenaltyStatus.LATE, is_delivery=False, matched_ms=block.time_ms)
+            add_late_penalty(books, block, identifier, late)

@@ -119,33 +119,33 @@ def extended(books: Books, row: InstructionRow) -> InstructionRow:
     return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(last_day), U64_MAX - 1)))
 
 
-def with_another_day(calendar: CalendarRow, place: BlockContext, row: InstructionRow) -> InstructionRow:
+def with_another_day(calendar: CalendarRow, block: BlockContext, row: InstructionRow) -> InstructionRow:
     """Return an instruction whose expiry is no earlier than the next business day's cut-off.
 
     This is for an instruction that missed an attempt to settle because of a backlog.
     """
-    day = calendar.business_day_from(calendar.day_of(place.time_ms) + 1)
+    day = calendar.business_day_from(calendar.day_of(block.time_ms) + 1)
     return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(day), U64_MAX - 1)))
 
 
-def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
+def as_of_cut_off(books: Books, block: BlockContext, name: str, due_ms: int) -> BlockContext:
     """Return the block context for a settlement task that was due at ``due_ms``.
 
     If the task has missed a cut-off through no fault of the sides, the context has it evaluated as of that cut-off.
     The last block before a cut-off can only schedule its attempts. They run before the next block's transactions, and
     thus on the state at the cut-off. A longer or earlier pause than this allows is an outage (``note_delay``).
     """
-    if place.has(Gate.PENALTIES_BY_DATE) and due_ms < place.time_ms <= due_ms + MAX_DELAY_MS:
+    if block.has(Gate.PENALTIES_BY_DATE) and due_ms < block.time_ms <= due_ms + MAX_DELAY_MS:
         calendar = require_calendar(books, name)
         cut_off_ms = calendar.cut_off_ms(calendar.day_of(due_ms))
-        is_last = cut_off_ms - MIN_PAUSE_MS < due_ms <= cut_off_ms < place.time_ms
-        retries = place.has(Gate.RECORDED_OBSTACLES) or calendar.real_time or fail_rules_of(books, name)
+        is_last = cut_off_ms - MIN_PAUSE_MS < due_ms <= cut_off_ms < block.time_ms
+        retries = block.has(Gate.RECORDED_OBSTACLES) or calendar.real_time or fail_rules_of(books, name)
         if is_last and open_day(calendar, due_ms) is not None and retries:
-            return replace(place, cut_off_ms=cut_off_ms)
-    return after_backlog(books, place, name, due_ms)
+            return replace(block, cut_off_ms=cut_off_ms)
+    return after_backlog(books, block, name, due_ms)
 
 
-def after_backlog(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
+def after_backlog(books: Books, block: BlockContext, name: str, due_ms: int) -> BlockContext:
     """Like ``as_of_cut_off``, but only for a task that a backlog has delayed.
 
     Anybody can cause a backlog, so it must not decide who pays a penalty. Without penalties the cut-off stays strict.
@@ -154,22 +154,22 @@ def after_backlog(books: Books, place: BlockContext, name: str, due_ms: int) -> 
         calendar = require_calendar(books, name)
         if (day := open_day(calendar, due_ms)) is not None:
             cut_off_ms = calendar.cut_off_ms(day)
-            if backlog.first_ms <= cut_off_ms < place.time_ms:
-                return replace(place, cut_off_ms=cut_off_ms)
-    return place
+            if backlog.first_ms <= cut_off_ms < block.time_ms:
+                return replace(block, cut_off_ms=cut_off_ms)
+    return block
 
 
-def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> bool:
+def note_delay(books: Books, block: BlockContext, name: str, due_ms: int) -> bool:
     """Record the days that a calendar lost, if blocks paused since ``due_ms``. Return whether it lost any.
 
     Even a short pause counts if it spans the cut-off, because the delayed task might have delivered the units that
     another trade needed that day.
     """
-    if not place.has(Gate.NO_FAULT_NO_PENALTY) or place.time_ms - due_ms <= MIN_PAUSE_MS:
+    if not block.has(Gate.NO_FAULT_NO_PENALTY) or block.time_ms - due_ms <= MIN_PAUSE_MS:
         return False
     calendar, has_lost = require_calendar(books, name), False
     cut_off_ms = calendar.cut_off_ms(calendar.day_of(due_ms))
-    for pause in pauses_since(books, place, due_ms, MIN_PAUSE_MS):
+    for pause in pauses_since(books, block, due_ms, MIN_PAUSE_MS):
         if pause.end_ms - pause.start_ms > MAX_DELAY_MS or pause.start_ms + MIN_PAUSE_MS <= cut_off_ms < pause.end_ms:
             first, last = calendar.day_of(pause.start_ms), calendar.day_of(pause.end_ms)
             if pause.end_ms <= calendar.cut_off_ms(last) - _CURE_MS:
@@ -195,35 +195,35 @@ def _watch_id(calendar: CalendarRow, day: int) -> bytes:
     return calendar_key(calendar.name) + day.to_bytes(16, "big")
 
 
-def start_watch(books: Books, place: BlockContext, calendar: CalendarRow, day: int) -> None:
+def start_watch(books: Books, block: BlockContext, calendar: CalendarRow, day: int) -> None:
     """Schedule the checks for an outage in the last hour before a day's cut-off, unless they are scheduled already."""
     identifier = _watch_id(calendar, day)
     if (watch := books.row(Watch, Watch.key(identifier))) is None:
-        _schedule_watch(books, place, calendar, Watch(calendar.name, day, 0))
-    elif _is_overtaken(place, calendar, watch):
+        _schedule_watch(books, block, calendar, Watch(calendar.name, day, 0))
+    elif _is_overtaken(block, calendar, watch):
         unschedule(books, watch.due_ms, DueKind.WATCH_CUT_OFF, identifier)
-        _schedule_watch(books, place, calendar, watch)
+        _schedule_watch(books, block, calendar, watch)
 
 
-def _is_overtaken(place: BlockContext, calendar: CalendarRow, watch: Watch) -> bool:
+def _is_overtaken(block: BlockContext, calendar: CalendarRow, watch: Watch) -> bool:
     """Return whether a change of the calendar has moved the cut-off before the next check."""
-    return place.has(Gate.PENALTIES_BY_DATE) and not watch.is_last and watch.due_ms > calendar.cut_off_ms(watch.day)
+    return block.has(Gate.PENALTIES_BY_DATE) and not watch.is_last and watch.due_ms > calendar.cut_off_ms(watch.day)
 
 
-def watch_daily(books: Books, place: BlockContext, row: FailRulesRow) -> None:
+def watch_daily(books: Books, block: BlockContext, row: FailRulesRow) -> None:
     """Write a market's rules, and have it watched on every business day from now on."""
     calendar = require_calendar(books, row.terms.calendar)
-    if place.has(Gate.PENALTIES_BY_DATE):
-        row = replace(row, watched_from_ms=row.watched_from_ms or place.time_ms)
-        start_watch(books, place, calendar, calendar.open_day_from(0, place.time_ms))
+    if block.has(Gate.PENALTIES_BY_DATE):
+        row = replace(row, watched_from_ms=row.watched_from_ms or block.time_ms)
+        start_watch(books, block, calendar, calendar.open_day_from(0, block.time_ms))
     books.put(FailRulesRow, FailRulesRow.key(calendar_key(calendar.name)), row)
 
 
-def watch_earlier_markets(books: Books, place: BlockContext) -> None:
+def watch_earlier_markets(books: Books, block: BlockContext) -> None:
     """Begin to watch the markets that have their rules from before version 8."""
     for _, row in list(islice(books.rows(FailRulesRow), _MAX_CALENDARS)):
         if not row.watched_from_ms:
-            watch_daily(books, place, row)
+            watch_daily(books, block, row)
 
 
 def has_unwatched_rules(books: Books) -> bool:
@@ -238,23 +238,23 @@ def first_watched_day(books: Books, calendar: CalendarRow, rules: FailRulesRow, 
     return calendar.open_day_from(day, rules.watched_from_ms + _CURE_MS)
 
 
-def watch_changed_calendar(books: Books, place: BlockContext, before: CalendarRow, calendar: CalendarRow) -> None:
+def watch_changed_calendar(books: Books, block: BlockContext, before: CalendarRow, calendar: CalendarRow) -> None:
     """Move a market's daily watch to its next cut-off, and record the days that it is too late to watch as lost."""
-    rules = fail_rules_row(books, calendar.name) if place.has(Gate.PENALTIES_BY_DATE) else None
+    rules = fail_rules_row(books, calendar.name) if block.has(Gate.PENALTIES_BY_DATE) else None
     if rules is None or not rules.watched_from_ms:
         return
-    first_day = max(calendar.day_of(rules.watched_from_ms), calendar.day_of(place.time_ms) - _MAX_REOPENED_AGE_DAYS)
-    watchable_day = calendar.open_day_from(0, place.time_ms + _CURE_MS)
-    unwatched_day = before.open_day_from(0, place.time_ms + WATCHED_MS + 1)
+    first_day = max(calendar.day_of(rules.watched_from_ms), calendar.day_of(block.time_ms) - _MAX_REOPENED_AGE_DAYS)
+    watchable_day = calendar.open_day_from(0, block.time_ms + _CURE_MS)
+    unwatched_day = before.open_day_from(0, block.time_ms + WATCHED_MS + 1)
     days = filter(calendar.is_business_day, range(first_day, watchable_day))
     missed = [day for day in days if day >= unwatched_day or not before.is_business_day(day)]
     for day in missed[-_MAX_OUTAGES:]:
         _add_outage(books, calendar, day, day)
-    day = calendar.open_day_from(0, place.time_ms)
-    if (due_ms := watch_due_ms(books, calendar, day)) is not None and due_ms > place.time_ms:  # No delay is forgotten.
+    day = calendar.open_day_from(0, block.time_ms)
+    if (due_ms := watch_due_ms(books, calendar, day)) is not None and due_ms > block.time_ms:  # No delay is forgotten.
         unschedule(books, due_ms, DueKind.WATCH_CUT_OFF, _watch_id(calendar, day))
         books.put(Watch, Watch.key(_watch_id(calendar, day)), None)
-    start_watch(books, place, calendar, day)
+    start_watch(books, block, calendar, day)
 
 
 def without_routine_watches(tasks: Sequence[DueItem]) -> list[DueItem]:
@@ -270,26 +270,26 @@ def watch_due_ms(books: Books, calendar: CalendarRow, day: int) -> int | None:
     return watch.due_ms if watch and is_scheduled(books, watch.due_ms, DueKind.WATCH_CUT_OFF, identifier) else None
 
 
-def _schedule_watch(books: Books, place: BlockContext, calendar: CalendarRow, watch: Watch) -> None:
+def _schedule_watch(books: Books, block: BlockContext, calendar: CalendarRow, watch: Watch) -> None:
     identifier, cut_off_ms = _watch_id(calendar, watch.day), calendar.cut_off_ms(watch.day)
     times = range(cut_off_ms - WATCHED_MS, cut_off_ms + 1, MAX_DELAY_MS)
-    due_ms = next((each for each in times if each > place.time_ms), place.time_ms + 1)
+    due_ms = next((each for each in times if each > block.time_ms), block.time_ms + 1)
     books.put(Watch, Watch.key(identifier), replace(watch, due_ms=due_ms, is_last=due_ms > cut_off_ms))
     schedule(books, due_ms, DueKind.WATCH_CUT_OFF, identifier)
 
 
-def watch_cut_off(books: Books, place: BlockContext, reference: bytes) -> int:
+def watch_cut_off(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: checks whether blocks have paused before a day's cut-off, and schedules the next check."""
     watch = books.row(Watch, Watch.key(reference))
     if watch is None:
         return 1
     calendar = require_calendar(books, watch.calendar)
-    is_overtaken = _is_overtaken(place, calendar, watch)
+    is_overtaken = _is_overtaken(block, calendar, watch)
     since_ms = watch.due_ms if watch.was_queued or is_overtaken else min(watch.due_ms, calendar.cut_off_ms(watch.day))
-    if note_delay(books, place, watch.calendar, since_ms) or watch.is_last or is_overtaken:
+    if note_delay(books, block, watch.calendar, since_ms) or watch.is_last or is_overtaken:
         books.put(Watch, Watch.key(reference), None)
         if (rules := fail_rules_row(books, watch.calendar)) is not None and rules.watched_from_ms:
-            start_watch(books, place, calendar, calendar.open_day_from(watch.day + 1, place.time_ms))
+            start_watch(books, block, calendar, calendar.open_day_from(watch.day + 1, block.time_ms))
     else:
-        _schedule_watch(books, place, calendar, replace(watch, was_queued=backlog_of(books) is not None))
+        _schedule_watch(books, block, calendar, replace(watch, was_queued=backlog_of(books) is not None))
     return 1

@@ -214,18 +214,18 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
 
 
 def greatest_part(
-    books: Books, identifier: bytes, row: InstructionRow, trade: Trade, place: BlockContext | None = None
+    books: Books, identifier: bytes, row: InstructionRow, trade: Trade, block: BlockContext | None = None
 ) -> int:
     """Return the largest quantity, less than all, for which every deliverer has its exact share free or committed.
 
-    With ``place``, units reserved for debts do not count.
+    With ``block``, units reserved for debts do not count.
     """
     given: dict[tuple[bytes, bytes], int] = {}
     for leg in legs_to_fund(trade.legs).values():
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
     most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
     for (giver, asset), needed in given.items():
-        free = books.holding(asset, giver).free if place is None else unreserved(books, place, giver, asset)
+        free = books.holding(asset, giver).free if block is None else unreserved(books, block, giver, asset)
         free -= allocated(books, giver, asset)
         most = min(most, trade.delivery.amount * (free + committed.get((giver, asset), 0)) // needed)
     return most

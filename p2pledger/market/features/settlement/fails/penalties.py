@@ -74,7 +74,7 @@ __all__ = ["assess_penalties", "note_fail", "note_part"]
 _YEAR_DAYS: Final = 360
 
 
-def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
+def note_fail(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
     """Fine the deliverer of the short leg, or else the holders if there are any, as before rules version 9."""
     if short_leg is None:
         obstacle = Obstacle(ObstacleKind.HOLD, IsoReason.NONE, "")
@@ -82,18 +82,18 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         obstacle = Obstacle(
             ObstacleKind.UNITS, IsoReason.NONE, "", short_leg, legs_of(books, identifier)[short_leg].giver
         )
-    note_obstacle(books, place, identifier, row, obstacle)
+    note_obstacle(books, block, identifier, row, obstacle)
 
 
 def note_obstacle(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle
 ) -> None:
     """After a failed attempt, replace today's pending penalties by those of the obstacle's owners."""
     rules = fail_rules_of(books, row.calendar)
     if rules is None or row.affirmed != row.participants:
         return
     calendar = require_calendar(books, row.calendar)
-    day = open_day(calendar, place.time_ms)
+    day = open_day(calendar, block.time_ms)
     if day is None or day < row.effective_day:
         return
     earlier = list(books.rows(Penalty, day_prefix(identifier, day)))
@@ -104,37 +104,37 @@ def note_obstacle(
     if earlier:
         take_checks(books, identifier, day)
     legs = legs_of(books, identifier)
-    if _is_blocked(books, place, legs):
+    if _is_blocked(books, block, legs):
         if queued_trade(books, identifier) is not None:  # The exemption may end before the cut-off.
-            wait_for_rule(books, place, identifier, row)
+            wait_for_rule(books, block, identifier, row)
         return
     at_fault = owners_of(books, identifier, obstacle)
-    penalties = list(_pending_penalties(books, place, rules, row, legs, at_fault, day))
-    if place.has(Gate.RECORDED_OBSTACLES) and (obstacle.cause is ObstacleKind.HOLD or not penalties):
-        party_of = opposing_parties(books, place, legs)
-        for account, sides in _sides_of_outsiders(books, place, identifier, legs, at_fault):
-            for penalty in _pending_penalties(books, place, rules, row, legs, sides, day):
+    penalties = list(_pending_penalties(books, block, rules, row, legs, at_fault, day))
+    if block.has(Gate.RECORDED_OBSTACLES) and (obstacle.cause is ObstacleKind.HOLD or not penalties):
+        party_of = opposing_parties(books, block, legs)
+        for account, sides in _sides_of_outsiders(books, block, identifier, legs, at_fault):
+            for penalty in _pending_penalties(books, block, rules, row, legs, sides, day):
                 is_payee = party_of(penalty.creditor) == party_of(account)
                 creditor = penalty.debtor if is_payee else penalty.creditor
                 penalties.append(replace(penalty, debtor=account, creditor=creditor, is_delivery=False))
     for penalty in penalties:
         books.put(Penalty, penalty.key_under(identifier), penalty)
-        _assess_after_cut_off(books, place, identifier, calendar.cut_off_ms(day) + 1)
-        if place.has(Gate.NO_FAULT_NO_PENALTY):
-            start_watch(books, place, calendar, day)
-    if penalties and obstacle.is_shortfall and place.has(Gate.PENALTIES_BY_DATE):
-        _add_checks(books, place, identifier, row, day, checked_holdings(books, place, legs, legs[obstacle.leg]))
+        _assess_after_cut_off(books, block, identifier, calendar.cut_off_ms(day) + 1)
+        if block.has(Gate.NO_FAULT_NO_PENALTY):
+            start_watch(books, block, calendar, day)
+    if penalties and obstacle.is_shortfall and block.has(Gate.PENALTIES_BY_DATE):
+        _add_checks(books, block, identifier, row, day, checked_holdings(books, block, legs, legs[obstacle.leg]))
 
 
 def _sides_of_outsiders(
-    books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], at_fault: Sequence[bytes]
+    books: Books, block: BlockContext, identifier: bytes, legs: Sequence[LegRow], at_fault: Sequence[bytes]
 ) -> Iterator[tuple[bytes, list[bytes]]]:
     """Yield each account at fault that neither gives anything nor receives securities, and in whose place it pays.
 
     A block account pays as the side that it has allocated. Any other, such as a venue or a payee, pays as the
     deliverers.
     """
-    party_of, principal = opposing_parties(books, place, legs), principal_legs(legs)
+    party_of, principal = opposing_parties(books, block, legs), principal_legs(legs)
     deliveries = [leg for leg in principal if require_asset(books, leg.asset).kind is not AssetKind.MONEY]
     sides = {*(party_of(leg.giver) for leg in principal), *(party_of(leg.taker) for leg in deliveries)}
     for account in {party_of(each): each for each in at_fault if party_of(each) not in sides}.values():
@@ -146,23 +146,23 @@ def _sides_of_outsiders(
 
 def _pending_penalties(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     rules: SetFailRules,
     row: InstructionRow,
     legs: Sequence[LegRow],
     at_fault: Sequence[bytes],
     day: int,
 ) -> Iterator[Penalty]:
-    for penalty in penalties_for(books, place, rules, legs, at_fault, day):
-        is_transformed = row.transformed_ms and place.has(Gate.PENALTIES_BY_DATE)
+    for penalty in penalties_for(books, block, rules, legs, at_fault, day):
+        is_transformed = row.transformed_ms and block.has(Gate.PENALTIES_BY_DATE)
         yield replace(penalty, transformed_ms=row.transformed_ms) if is_transformed else penalty
 
 
 def _add_checks(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, day: int, holdings: Sequence[bytes]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, day: int, holdings: Sequence[bytes]
 ) -> None:
     """Note what each of these holdings pays if it is short at the cut-off."""
-    holdings = _checkable_holdings(books, place, identifier, row, holdings) if holdings else ()
+    holdings = _checkable_holdings(books, block, identifier, row, holdings) if holdings else ()
     if not holdings or (rules := fail_rules_of(books, row.calendar)) is None:
         return
     legs, commitments = legs_of(books, identifier), commitments_of(books, identifier, row)
@@ -170,20 +170,20 @@ def _add_checks(
     for position, holding in enumerate(holdings):
         commitment, committed = commitments.get(holding, (b"", 0))
         needed, is_complete = min(owed[holding], U64_MAX), len(holdings) == len(owed)
-        penalties = tuple(_pending_penalties(books, place, rules, row, legs, [holding[16:]], day))
-        balance = follow_balance(books, place, holding, commitment, row.calendar, day)
+        penalties = tuple(_pending_penalties(books, block, rules, row, legs, [holding[16:]], day))
+        balance = follow_balance(books, block, holding, commitment, row.calendar, day)
         check = CoverCheck(balance, needed, penalties, is_complete, min(committed, U64_MAX))
         books.put(CoverCheck, CoverCheck.key(identifier, day.to_bytes(4), bytes((position,))), check)
 
 
 def _checkable_holdings(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes]
 ) -> Sequence[bytes]:
     """Leave out the holdings whose balance proves no fault, because their market nets them."""
     market = market_of(books, row.calendar)
     if market is None or market.mode is NettingMode.GROSS:
         return holdings
-    if not place.has(Gate.RECORDED_OBSTACLES) or removal_of(books, identifier) is not None:
+    if not block.has(Gate.RECORDED_OBSTACLES) or removal_of(books, identifier) is not None:
         return ()
     return [each for each in holdings if market.mode is NettingMode.BOTH or each[:16] != market.money]
 
@@ -197,17 +197,17 @@ def _may_differ_from_cut_off(books: Books, identifier: bytes) -> bool:
     )
 
 
-def _apply_cut_offs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _apply_cut_offs(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Make a trade's pending penalties of past days follow the balances and exemptions at their cut-offs."""
     penalties = books.rows(Penalty, Penalty.prefix(identifier))
     pending = {key: each.day for key, each in penalties if each.status is PenaltyStatus.PENDING}
     for day, keys in groupby(pending, pending.__getitem__):
         cut_off_ms = require_calendar(books, row.calendar).cut_off_ms(day)
-        if place.as_of_ms <= cut_off_ms:
+        if block.as_of_ms <= cut_off_ms:
             continue
         checks = take_checks(books, identifier, day)
         short = [check for check, available in checks if available < check.needed]
-        is_exempt = _was_blocked(books, replace(place, time_ms=cut_off_ms), legs_of(books, identifier))
+        is_exempt = _was_blocked(books, replace(block, time_ms=cut_off_ms), legs_of(books, identifier))
         if short or is_exempt or any(check.is_complete for check, _ in checks):
             for key in keys:
                 books.put(Penalty, key, None)
@@ -217,10 +217,10 @@ def _apply_cut_offs(books: Books, place: BlockContext, identifier: bytes, row: I
 
 
 def penalties_for(
-    books: Books, place: BlockContext, rules: SetFailRules, legs: Sequence[LegRow], at_fault: Sequence[bytes], day: int
+    books: Books, block: BlockContext, rules: SetFailRules, legs: Sequence[LegRow], at_fault: Sequence[bytes], day: int
 ) -> Iterator[Penalty]:
     """Yield one day's pending penalties of the accounts at fault."""
-    for index, debtor, creditor, is_for_cash in _late_legs(books, place, legs, at_fault):
+    for index, debtor, creditor, is_for_cash in _late_legs(books, block, legs, at_fault):
         leg = legs[index]
         rate = max(NO_RATE, rules.cash_rate) if is_for_cash else daily_rate(books, rules, leg.asset)
         rate_days = _YEAR_DAYS if is_for_cash else 1
@@ -228,8 +228,8 @@ def penalties_for(
         yield Penalty(day, index, debtor, creditor, leg.asset, leg.amount, is_delivery, rate, rate_days, rules.money)
 
 
-def _assess_after_cut_off(books: Books, place: BlockContext, identifier: bytes, time_ms: int) -> None:
-    if place.has(Gate.SETTLEMENT_QUEUE):
+def _assess_after_cut_off(books: Books, block: BlockContext, identifier: bytes, time_ms: int) -> None:
+    if block.has(Gate.SETTLEMENT_QUEUE):
         if (queued := queued_trade(books, identifier)) is not None:
             if queued.assessed_from_ms == time_ms:
                 return
@@ -239,24 +239,24 @@ def _assess_after_cut_off(books: Books, place: BlockContext, identifier: bytes, 
     schedule(books, time_ms, DueKind.ASSESS_PENALTIES, identifier)
 
 
-def add_late_penalty(books: Books, place: BlockContext, identifier: bytes, penalty: Penalty) -> None:
+def add_late_penalty(books: Books, block: BlockContext, identifier: bytes, penalty: Penalty) -> None:
     """Write a penalty for a day before a late match, and schedule its assessment."""
     books.put(Penalty, penalty.key_under(identifier), penalty)
-    due_ms = free_slot_ms(books, (place.time_ms // SLOT_MS + 1) * SLOT_MS, DueKind.ASSESS_PENALTIES)
+    due_ms = free_slot_ms(books, (block.time_ms // SLOT_MS + 1) * SLOT_MS, DueKind.ASSESS_PENALTIES)
     schedule(books, due_ms, DueKind.ASSESS_PENALTIES, identifier)
 
 
-def keep_past_penalties(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def keep_past_penalties(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Before a trade is cancelled, confirm that it was late on the days that still await their assessment."""
-    _apply_cut_offs(books, place, identifier, row)
+    _apply_cut_offs(books, block, identifier, row)
     for key, penalty in list(books.rows(Penalty, Penalty.prefix(identifier))):
         calendar = require_calendar(books, row.calendar)
-        is_past = penalty.status is PenaltyStatus.PENDING and calendar.cut_off_ms(penalty.day) < place.as_of_ms
+        is_past = penalty.status is PenaltyStatus.PENDING and calendar.cut_off_ms(penalty.day) < block.as_of_ms
         if is_past and _was_late(calendar, row, penalty.day):
             books.put(Penalty, key, replace(penalty, status=PenaltyStatus.LATE))
 
 
-def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
+def _is_blocked(books: Books, block: BlockContext, legs: Sequence[LegRow]) -> bool:
     """Return whether the trade could not settle now, whatever units its sides obtained. Charges exempt nobody."""
     legs = principal_legs(legs)
     if any(cannot_move(books, leg.asset) for leg in legs):
@@ -264,7 +264,7 @@ def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bo
     if books.is_empty(Table.ORDERS_OVER):
         return False
     holdings = dict.fromkeys((leg.asset, leg.giver) for leg in legs)
-    return place.has(Gate.NO_FAULT_NO_PENALTY) and any(_is_frozen(books, place, *each) for each in holdings)
+    return block.has(Gate.NO_FAULT_NO_PENALTY) and any(_is_frozen(books, block, *each) for each in holdings)
 
 
 def _was_blocked(books: Books, then: BlockContext, legs: Sequence[LegRow]) -> bool:
@@ -277,27 +277,27 @@ def _was_blocked(books: Books, then: BlockContext, legs: Sequence[LegRow]) -> bo
     return any(_is_frozen(books, then, *each) or had_ended_freeze(books, *each, then.time_ms) for each in holdings)
 
 
-def _is_frozen(books: Books, place: BlockContext, asset: bytes, account: bytes) -> bool:
+def _is_frozen(books: Books, block: BlockContext, asset: bytes, account: bytes) -> bool:
     """Return whether a regulatory order holds all free units of a holding, later credits included."""
     for identifier, _, _, over in rows_over(books, asset, account):
         if over.holds_everything:
             order = books.row(OrderRow, identifier)
-            if order is None or (place.has(Gate.PENALTIES_BY_DATE) and order.entered_ms > place.time_ms):
+            if order is None or (block.has(Gate.PENALTIES_BY_DATE) and order.entered_ms > block.time_ms):
                 continue
-            if order.stands_at(place.time_ms) and Bucket.FREE in order.buckets:
+            if order.stands_at(block.time_ms) and Bucket.FREE in order.buckets:
                 return True
     return False
 
 
 def _late_legs(
-    books: Books, place: BlockContext, legs: Sequence[LegRow], at_fault: Sequence[bytes]
+    books: Books, block: BlockContext, legs: Sequence[LegRow], at_fault: Sequence[bytes]
 ) -> Iterator[tuple[int, bytes, bytes, bool]]:
     """Yield (leg number, debtor, creditor, whether the cash rate applies) for each leg that bears a penalty.
 
     A party at fault is penalised on the legs in which it delivers securities. If it delivers none, it is penalised on
     the securities that it receives. If it receives none either, it is penalised on its payments. Charges do not count.
     """
-    party_of = opposing_parties(books, place, legs)
+    party_of = opposing_parties(books, block, legs)
     delivers: dict[bytes, list[int]] = {}
     receives: dict[bytes, list[int]] = {}
     pays: dict[bytes, list[int]] = {}
@@ -319,59 +319,59 @@ def _late_legs(
             yield from ((index, debtor, legs[index].taker, True) for index in pays.get(party, ()))
 
 
-def note_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def note_part(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Reduce today's pending penalties to the remaining quantity after a part has settled."""
-    legs, day = legs_of(books, identifier), require_calendar(books, row.calendar).day_of(place.time_ms)
+    legs, day = legs_of(books, identifier), require_calendar(books, row.calendar).day_of(block.time_ms)
     for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
         if penalty.status is PenaltyStatus.PENDING:
             books.put(Penalty, key, replace(penalty, quantity=legs[penalty.leg].amount))
-    _add_checks(books, place, identifier, row, day, [check.holding for check, _ in take_checks(books, identifier, day)])
+    _add_checks(books, block, identifier, row, day, [check.holding for check, _ in take_checks(books, identifier, day)])
 
 
-def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
+def assess_penalties(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: drops or prices an instruction's penalties after a cut-off. The cost is their number."""
     if (row := books.row(InstructionRow, reference)) is None:
         return 1  # It had no penalty left, and retired while this task was delayed.
     calendar = require_calendar(books, row.calendar)
     is_blocked = False
-    if place.has(Gate.PENALTIES_BY_DATE) and _may_differ_from_cut_off(books, reference):
-        _apply_cut_offs(books, place, reference, row)
-    elif place.has(Gate.NO_FAULT_NO_PENALTY):
-        is_blocked = _is_blocked(books, place, legs_of(books, reference))
+    if block.has(Gate.PENALTIES_BY_DATE) and _may_differ_from_cut_off(books, reference):
+        _apply_cut_offs(books, block, reference, row)
+    elif block.has(Gate.NO_FAULT_NO_PENALTY):
+        is_blocked = _is_blocked(books, block, legs_of(books, reference))
     penalties = list(books.rows(Penalty, Penalty.prefix(reference)))
     for key, penalty in penalties:
         if penalty.matched_ms and penalty.status is PenaltyStatus.LATE:
             following = replace(penalty, day=calendar.business_day_from(penalty.day + 1))
             is_new = books.row(Penalty, following.key_under(reference)) is None
             if is_new and calendar.cut_off_ms(following.day) < penalty.matched_ms:
-                add_late_penalty(books, place, reference, following)
-        if penalty.status is PenaltyStatus.PENDING and place.time_ms <= calendar.cut_off_ms(penalty.day):
-            _assess_after_cut_off(books, place, reference, calendar.cut_off_ms(penalty.day) + 1)
+                add_late_penalty(books, block, reference, following)
+        if penalty.status is PenaltyStatus.PENDING and block.time_ms <= calendar.cut_off_ms(penalty.day):
+            _assess_after_cut_off(books, block, reference, calendar.cut_off_ms(penalty.day) + 1)
         elif penalty.status is PenaltyStatus.PENDING and (is_blocked or not _was_late(calendar, row, penalty.day)):
             books.put(Penalty, key, None)
-        elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, place, calendar, reference, row, penalty):
+        elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, block, calendar, reference, row, penalty):
             books.put(Penalty, key, None)
-            if row.is_open and row.expires_ms < place.time_ms:
-                put_instruction(books, reference, with_another_day(calendar, place, row))
+            if row.is_open and row.expires_ms < block.time_ms:
+                put_instruction(books, reference, with_another_day(calendar, block, row))
         elif penalty.status in (PenaltyStatus.PENDING, PenaltyStatus.LATE):
-            books.put(Penalty, key, _confirmed(books, place, calendar, reference, penalty))
+            books.put(Penalty, key, _confirmed(books, block, calendar, reference, penalty))
         elif penalty.status is PenaltyStatus.UNPRICED:
-            books.put(Penalty, key, _charged(books, place, calendar, reference, penalty))
+            books.put(Penalty, key, _charged(books, block, calendar, reference, penalty))
     return len(penalties)
 
 
 def _is_held_up(
-    books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, row: InstructionRow, penalty: Penalty
+    books: Books, block: BlockContext, calendar: CalendarRow, identifier: bytes, row: InstructionRow, penalty: Penalty
 ) -> bool:
     """Return whether a backlog has lasted since the cut-off, and the debtor has delivered or is ready to."""
-    if place.has(Gate.SETTLEMENT_QUEUE) and row.is_locked and row.effective_day <= penalty.day:
+    if block.has(Gate.SETTLEMENT_QUEUE) and row.is_locked and row.effective_day <= penalty.day:
         return True  # It settled as of that cut-off. A paced assessment may come after the backlog has ended.
     backlog = backlog_of(books)
     if backlog is None or backlog.first_ms > calendar.cut_off_ms(penalty.day):
         return False
     if row.is_locked:
         return True
-    party_of = opposing_parties(books, place, legs_of(books, identifier))
+    party_of = opposing_parties(books, block, legs_of(books, identifier))
     party, needed = party_of(penalty.debtor), Counter[tuple[bytes, bytes]]()
     if any(said.held and party_of(account) == party for account, said in participants_of(books, identifier)):
         return False
@@ -380,14 +380,14 @@ def _is_held_up(
             needed[leg.giver, leg.asset] += leg.amount
     committed = committed_to(books, identifier, row)
     return all(
-        unreserved(books, place, giver, asset) + committed.get((giver, asset), 0)
+        unreserved(books, block, giver, asset) + committed.get((giver, asset), 0)
         >= amount + allocated(books, giver, asset)
         for (giver, asset), amount in needed.items()
     )
 
 
 def _confirmed(
-    books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty
+    books: Books, block: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty
 ) -> Penalty | None:
     """Return a late trade's penalty: charged if the day's checks for an outage have ended, else marked as late.
 
@@ -398,7 +398,7 @@ def _confirmed(
     if (due_ms := watch_due_ms(books, calendar, penalty.day)) is not None:
         schedule(books, due_ms + 1, DueKind.ASSESS_PENALTIES, identifier)
         return replace(penalty, status=PenaltyStatus.LATE)
-    return _charged(books, place, calendar, identifier, penalty)
+    return _charged(books, block, calendar, identifier, penalty)
 
 
 def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
@@ -407,17 +407,17 @@ def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
     return row.irrevocable.time_ms > calendar.cut_off_ms(day) if row.is_locked else row.is_open
 
 
-def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty) -> Penalty:
+def _charged(books: Books, block: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty) -> Penalty:
     """Return the penalty as charged with its amount, or as unpriced if there is no reference price."""
     try:
-        price, _ = reference_price(books, place, calendar, identifier, penalty)
+        price, _ = reference_price(books, block, calendar, identifier, penalty)
     except InvalidInput:
-        is_overdue = calendar.day_of(place.time_ms) >= calendar.business_days_after(penalty.day, EXPIRY_BUSINESS_DAYS)
-        if is_overdue and not place.has(Gate.PENALTIES_NEVER_LAPSE):
+        is_overdue = calendar.day_of(block.time_ms) >= calendar.business_days_after(penalty.day, EXPIRY_BUSINESS_DAYS)
+        if is_overdue and not block.has(Gate.PENALTIES_NEVER_LAPSE):
             return replace(penalty, status=PenaltyStatus.LAPSED)
-        _assess_after_cut_off(books, place, identifier, after_cut_off_ms(calendar, place.time_ms))
+        _assess_after_cut_off(books, block, identifier, after_cut_off_ms(calendar, block.time_ms))
         return replace(penalty, status=PenaltyStatus.UNPRICED)
     charged = with_amount(penalty, price)
     if charged.amount:
-        note_debt(books, place, calendar.name, identifier, penalty)
+        note_debt(books, block, calendar.name, identifier, penalty)
     return charged

@@ -40,7 +40,7 @@ def with_amount(penalty: Penalty, price: Fraction) -> Penalty:
 
 
 def reference_price(
-    books: Books, place: BlockContext, calendar: CalendarRow, instruction: bytes, penalty: Penalty
+    books: Books, block: BlockContext, calendar: CalendarRow, instruction: bytes, penalty: Penalty
 ) -> tuple[Fraction, bool]:
     """Return the price of one smallest unit on the day of the fail, and whether a publisher has corrected it.
 
@@ -49,23 +49,23 @@ def reference_price(
     Only scheduled tasks call this, and among tasks only a corporate action can change a past price. The tasks of one
     block therefore share the price of any other asset.
     """
-    if not place.has(Gate.PENALTIES_BY_DATE) or _may_change(books, penalty.asset):
-        price, is_corrected = _fix_price(books, place, calendar, penalty)
-        bonuses = _later_bonuses(books, place, penalty)
+    if not block.has(Gate.PENALTIES_BY_DATE) or _may_change(books, penalty.asset):
+        price, is_corrected = _fix_price(books, block, calendar, penalty)
+        bonuses = _later_bonuses(books, block, penalty)
     else:
         key = calendar.name, penalty.asset, penalty.money, penalty.day, penalty.matched_ms, penalty.transformed_ms
-        if key not in place.prices:
-            place.prices[key] = *_fix_price(books, place, calendar, penalty), _later_bonuses(books, place, penalty)
-        price, is_corrected, bonuses = place.prices[key]
+        if key not in block.prices:
+            block.prices[key] = *_fix_price(books, block, calendar, penalty), _later_bonuses(books, block, penalty)
+        price, is_corrected, bonuses = block.prices[key]
     for terms in bonuses:
         if terms.is_ex_on(require_instruction(books, instruction).trade_day):  # Its quantity is in new units.
             price /= bonus_ratio(terms)
     return price, is_corrected
 
 
-def _later_bonuses(books: Books, place: BlockContext, penalty: Penalty) -> list[AnnounceReorganisation]:
+def _later_bonuses(books: Books, block: BlockContext, penalty: Penalty) -> list[AnnounceReorganisation]:
     """Return the bonus issues with an ex-date that had not yet converted the units of ``_fix_price``."""
-    if not place.has(Gate.BONUS_EX_DATE):
+    if not block.has(Gate.BONUS_EX_DATE):
         return []
     units_ms = penalty.matched_ms or penalty.transformed_ms or penalty.day * DAY_MS
     return [terms for _, terms in bonuses_since(books, penalty.asset, units_ms) if penalty.day <= terms.record_day]
@@ -75,7 +75,7 @@ def _may_change(books: Books, asset: bytes) -> bool:
     return bool(require_asset(books, asset).flags & _CHANGING) or any(books.rows(Involved, Involved.prefix(asset)))
 
 
-def _fix_price(books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty) -> tuple[Fraction, bool]:
+def _fix_price(books: Books, block: BlockContext, calendar: CalendarRow, penalty: Penalty) -> tuple[Fraction, bool]:
     if instrument_of(penalty.asset) == instrument_of(penalty.money):
         above, below = (10 ** require_asset(books, each).decimals for each in (penalty.money, penalty.asset))
         return Fraction(above, below), False
@@ -89,13 +89,13 @@ def _fix_price(books: Books, place: BlockContext, calendar: CalendarRow, penalty
 
     def price(fixed: Published) -> tuple[Fraction, bool]:
         assert fixed.cut_off is not None, "a fixing has a cut-off"
-        fixed.cut_off.shows_corrections = place.has(Gate.PENALTIES_BY_DATE)
+        fixed.cut_off.shows_corrections = block.has(Gate.PENALTIES_BY_DATE)
         valuation = Valuation(
             *(books, fixed, penalty.money, penalty.day),
             is_historic=not until_ms,
-            rules_version=place.rules_version,
+            rules_version=block.rules_version,
             assumed_currency=currency_of(penalty.money),  # The rules declare that currency.
         )
         return valuation.price(penalty.asset), any(row.superseded for _, row in fixed.cut_off.seen)
 
-    return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, place.time_ms, partial(after_cut_off_ms, calendar))
+    return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, block.time_ms, partial(after_cut_off_ms, calendar))

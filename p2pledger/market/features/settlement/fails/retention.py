@@ -62,22 +62,22 @@ def _exemption_finished_ms(books: Books, key: bytes, row: PastExemption) -> int 
     return row.until_ms if due_ms is None or due_ms > row.until_ms + DAY_MS else None
 
 
-def _delete(books: Books, place: BlockContext, key: bytes, row: PartRow) -> int:
+def _delete(books: Books, block: BlockContext, key: bytes, row: PartRow) -> int:
     books.write(Table.FAILS, key, None)
     return 1
 
 
-def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty) -> Iterator[Need]:
+def needs_of_penalty(books: Books, block: BlockContext, key: bytes, row: Penalty) -> Iterator[Need]:
     """Yield the need to retain the price of an unpriced penalty's day, from whichever publishers the market has by
     then.
     """
     if row.status not in _PRICED:
         yield Need(name_digest(asset_text(row.asset)), row.day)
-        if place.has(Gate.PRICES_HAVE_CURRENCIES):
+        if block.has(Gate.PRICES_HAVE_CURRENCIES):
             yield Need(name_digest(f"{asset_text(row.asset)}/{asset_text(row.money)}"), row.day)
 
 
-def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
+def needs_of_instruction(books: Books, block: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
     """Yield the need to retain the records since an unsettled instruction's dates.
 
     A cancelled instruction counts too. The allocations or novated sides that replaced it have the same dates, and the
@@ -93,7 +93,7 @@ def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: Ins
         yield from (Need(leg.asset, day) for leg in legs)
 
 
-def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:
+def needs_of_late_leg(books: Books, block: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:
     """Yield the need to retain the records since a late leg's dates.
 
     A leg of a trade across ledgers has no dates, so the start of its period (``from_ms``) is used.
@@ -101,7 +101,7 @@ def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLe
     yield Need(row.asset, min(row.trade_day, row.settle_day) or max(0, row.from_ms // DAY_MS - 2))
 
 
-def needs_of_claim(books: Books, place: BlockContext, key: bytes, row: MarketClaim) -> Iterator[Need]:
+def needs_of_claim(books: Books, block: BlockContext, key: bytes, row: MarketClaim) -> Iterator[Need]:
     return needs_of_action(books, key[37:69])
 
 

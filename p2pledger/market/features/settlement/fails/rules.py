@@ -92,8 +92,8 @@ class SetFailRulesRule:
     def must_sign(self, books: Books, operation: SetFailRules) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SetFailRules, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: SetFailRules, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         calendar, market = require_calendar(books, operation.calendar), calendar_key(operation.calendar)
         if acting_for(books, calendar.owner) != operation.by:
             raise Refused(Reason.NOT_PERMITTED, calendar.title)
@@ -120,7 +120,7 @@ class SetFailRulesRule:
             key = CategoryRow.key(market, named.asset)
             books.put(CategoryRow, key, CategoryRow(named.category) if named.category else None)
         terms = replace(operation, securities=())
-        watch_daily(books, place, FailRulesRow(terms, before.watched_from_ms if before else 0))
+        watch_daily(books, block, FailRulesRow(terms, before.watched_from_ms if before else 0))
 
 
 class AuthorisePenaltiesRule:
@@ -137,8 +137,8 @@ class AuthorisePenaltiesRule:
     def must_sign(self, books: Books, operation: AuthorisePenalties) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: AuthorisePenalties, place: BlockContext) -> None:
-        permissions.require(books, place, operation.account, operation.code)
+    def execute(self, books: Books, operation: AuthorisePenalties, block: BlockContext) -> None:
+        permissions.require(books, block, operation.account, operation.code)
         calendar, rules = require_calendar(books, operation.calendar), fail_rules_of(books, operation.calendar)
         if rules is None:
             raise Refused(Reason.BAD_FAIL_RULES, f"{calendar.title} has no penalties")
@@ -150,7 +150,7 @@ class AuthorisePenaltiesRule:
         if any(books.rows(IndebtedCustomer, IndebtedCustomer.prefix(identifier))):
             mandate = replace(mandate, after_customer=IndebtedCustomer.key(identifier))
         books.put(Mandate, Mandate.key(identifier), replace(mandate, daily_limit=operation.daily_limit, after=b""))
-        schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
+        schedule(books, block.time_ms, DueKind.COLLECT_PENALTIES, identifier)
 
 
 class AllowPartialRule:
@@ -169,8 +169,8 @@ class AllowPartialRule:
     def must_sign(self, books: Books, operation: AllowPartial) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: AllowPartial, place: BlockContext) -> None:
-        permissions.require(books, place, operation.account, operation.code)
+    def execute(self, books: Books, operation: AllowPartial, block: BlockContext) -> None:
+        permissions.require(books, block, operation.account, operation.code)
         scope = operation.asset
         if scope and require_asset(books, scope).kind is not AssetKind.SECURITY:
             raise Refused(Reason.BAD_PART, f"{asset_text(scope)} is no security")
@@ -182,11 +182,11 @@ class AllowPartialRule:
             if operation.account not in trade_of(books, scope, row, operation.asset).sides:
                 raise Refused(Reason.NOT_A_PARTICIPANT)
             require_no_conflict(books, scope, row)
-            retry_in_real_time(books, place, scope, row)
+            retry_in_real_time(books, block, scope, row)
             if require_calendar(books, row.calendar).real_time:
-                requeue(books, place, scope)
+                requeue(books, block, scope)
         elif operation.on:
-            requeue_all(books, place)
+            requeue_all(books, block)
         consent = PartialConsent(operation.on, operation.least)
         books.put(PartialConsent, PartialConsent.key(operation.account, scope), consent)
 
@@ -206,14 +206,14 @@ class SettlePartRule:
     def must_sign(self, books: Books, operation: SettlePart) -> Iterator[bytes]:
         yield operation.by
 
-    def execute(self, books: Books, operation: SettlePart, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+    def execute(self, books: Books, operation: SettlePart, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         require_participant(books, identifier, operation.by)
         require_revocable(row)
         trade = trade_of(books, identifier, row, operation.asset)
-        settle_part(books, place, identifier, row, trade, operation.quantity, operation.code)
-        requeue_rest(books, place, identifier, trade.delivery)
+        settle_part(books, block, identifier, row, trade, operation.quantity, operation.code)
+        requeue_rest(books, block, identifier, trade.delivery)
 
 
 class AllocateBlockRule:
@@ -234,8 +234,8 @@ class AllocateBlockRule:
         yield from (each.account for each in operation.allocations)
         yield from operation.agreed_by
 
-    def execute(self, books: Books, operation: AllocateBlock, place: BlockContext) -> None:
-        permissions.require(books, place, operation.account, operation.code)
+    def execute(self, books: Books, operation: AllocateBlock, block: BlockContext) -> None:
+        permissions.require(books, block, operation.account, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         require_revocable(row)
         if row.matched is not Matched.MATCHED or row.affirmed != row.participants:
@@ -243,16 +243,16 @@ class AllocateBlockRule:
         if row.settlement is Settlement.FAILING or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
             raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
         rest = trade_of(books, identifier, row, operation.asset)
-        self._judge(books, place, operation, identifier, row, rest)
+        self._judge(books, block, operation, identifier, row, rest)
         if (market := market_of(books, row.calendar)) is not None:
             accounts = [*rest.sides, *[each.account for each in operation.allocations]]
-            if place.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, x) for x in accounts):
+            if block.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, x) for x in accounts):
                 raise Refused(Reason.BAD_PART, "a side is in default")
-            if place.has(Gate.GUARANTEE_WITHIN_CAP) and row.by == market.central_counterparty and row.by in rest.sides:
+            if block.has(Gate.GUARANTEE_WITHIN_CAP) and row.by == market.central_counterparty and row.by in rest.sides:
                 raise Refused(Reason.BAD_PART, "the central counterparty's trades are not allocated")
         pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
-        reason = waiting_reason(require_calendar(books, row.calendar), row, place.time_ms)
-        reference = reference_of(books, row) if place.has(Gate.PLACE_OF_TRADE) else ""
+        reason = waiting_reason(require_calendar(books, row.calendar), row, block.time_ms)
+        reference = reference_of(books, row) if block.has(Gate.PLACE_OF_TRADE) else ""
         for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
             numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
             cut, rest = rest.cut(allocation.quantity)
@@ -262,27 +262,27 @@ class AllocateBlockRule:
             pass_credit(books, identifier, row, piece, numbers)
             cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
             made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
-            if place.has(Gate.FIRMS_ARE_RESPONSIBLE):
+            if block.has(Gate.FIRMS_ARE_RESPONSIBLE):
                 use_allocated(books, piece, made, cut)
-            if place.has(Gate.RECORDED_OBSTACLES):
-                _note_allocators(books, place, identifier, piece, legs, swap)
+            if block.has(Gate.RECORDED_OBSTACLES):
+                _note_allocators(books, block, identifier, piece, legs, swap)
             made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
             put_instruction(books, piece, replace(made, reason=reason))
             for side in rest.sides:
                 pass_consent(books, identifier, row, side, piece, swap.get(side, side))
-        if place.has(Gate.LABELLED_CHARGES):
+        if block.has(Gate.LABELLED_CHARGES):
             pieces = replace(pieces, allocated_by=operation.account, shares=operation.allocations)
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
-        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
-        if place.has(Gate.PLACE_OF_TRADE):
-            place_allocations(books, place, identifier, allocations_of(books, identifier))
+        terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
+        if block.has(Gate.PLACE_OF_TRADE):
+            place_allocations(books, block, identifier, allocations_of(books, identifier))
 
     def _judge(
         self,
         books: Books,
-        place: BlockContext,
+        block: BlockContext,
         operation: AllocateBlock,
-        block: bytes,
+        block_trade: bytes,
         row: InstructionRow,
         trade: Trade,
     ) -> None:
@@ -300,10 +300,12 @@ class AllocateBlockRule:
                 # A customer may pay a commission to its own broker.
                 if heir == other or (not leg.is_charge and same_party(books, heir, other)):
                     raise Refused(Reason.SELF_TRADE)
-        if row.by not in operation.agreed_by and any(giver == account for giver, _ in committed_to(books, block, row)):
+        if row.by not in operation.agreed_by and any(
+            giver == account for giver, _ in committed_to(books, block_trade, row)
+        ):
             raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
         silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
-        party_of = holder_of if place.has(Gate.FIRMS_ARE_RESPONSIBLE) else side_of
+        party_of = holder_of if block.has(Gate.FIRMS_ARE_RESPONSIBLE) else side_of
         if silent and any(party_of(books, each.account) != party_of(books, account) for each in operation.allocations):
             raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")
         market = market_of(books, row.calendar)
@@ -312,16 +314,21 @@ class AllocateBlockRule:
             raise Refused(Reason.BAD_PART, "a side is in default")
         if silent and members.get(account) and any(each.account != account for each in operation.allocations):
             raise Refused(Reason.BAD_PART, "the other side signs an allocation away from a member's cover")
-        require_consent(books, block, row, silent, delivery.asset, min(quantities))
+        require_consent(books, block_trade, row, silent, delivery.asset, min(quantities))
 
 
 def _note_allocators(
-    books: Books, place: BlockContext, block: bytes, piece: bytes, legs: Sequence[LegRow], swap: Mapping[bytes, bytes]
+    books: Books,
+    block: BlockContext,
+    block_trade: bytes,
+    piece: bytes,
+    legs: Sequence[LegRow],
+    swap: Mapping[bytes, bytes],
 ) -> None:
     """Note whose place the block account had, and those of earlier blocks, if it is no longer a side's party."""
-    for key, earlier in list(books.rows(Allocator, Allocator.prefix(block))):
+    for key, earlier in list(books.rows(Allocator, Allocator.prefix(block_trade))):
         books.put(Allocator, Allocator.key(piece, key[33:65]), Allocator(swap.get(earlier.heir, earlier.heir)))
-    party_of = opposing_parties(books, place, legs)
+    party_of = opposing_parties(books, block, legs)
     for account, heir in swap.items():
         if party_of(account) != party_of(heir):
             books.put(Allocator, Allocator.key(piece, holder_of(books, account)), Allocator(heir))

@@ -129,12 +129,12 @@ def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """
     if not any(accounts.intersection(row.terms.publishers) for _, row in read.books.rows(FailRulesRow)):
         return iter(())
-    if not read.place.has(Gate.VIEW_INDEXES):
+    if not read.block.has(Gate.VIEW_INDEXES):
         return price_tasks(read, read.scheduled(DueKind.ASSESS_PENALTIES), accounts)
     items, unpriced = [], read.queued(UNPRICED_PENALTIES, {EVERYBODY}, DueKind.ASSESS_PENALTIES)
     for identifier in {key[1:33]: None for key, _ in unpriced}:
         calendar = require_calendar(read.books, require_instruction(read.books, identifier).calendar)
-        items.append(DueItem(after_cut_off_ms(calendar, read.place.time_ms), DueKind.ASSESS_PENALTIES, identifier))
+        items.append(DueItem(after_cut_off_ms(calendar, read.block.time_ms), DueKind.ASSESS_PENALTIES, identifier))
     return price_tasks(read, sorted(items, key=attrgetter("time_ms")), accounts)
 
 
@@ -149,7 +149,7 @@ def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> It
                 if penalty.status is PenaltyStatus.UNPRICED:
                     missing.setdefault((publisher, penalty.asset, penalty.money, penalty.day), item.time_ms)
     for (publisher, asset, money, day), time_ms in missing.items():
-        has_currency = read.place.has(Gate.PRICES_HAVE_CURRENCIES)
+        has_currency = read.block.has(Gate.PRICES_HAVE_CURRENCIES)
         name = price_name(read.books, asset, money, currency_of(money)) if has_currency else asset_text(asset)
         what = f"penalties wait for the price of {name} on {day_text(day)}"
         yield TaskLine("publish_value", asset, publisher, time_ms, what)
@@ -161,7 +161,7 @@ def debt_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         owed = sum(penalty.amount - penalty.paid for _, _, penalty in debts_of(read.books, key[1:33]))
         if not owed:
             continue
-        if not mandate.daily_limit and responsible_broker(read.books, read.place, mandate.account):
+        if not mandate.daily_limit and responsible_broker(read.books, read.block, mandate.account):
             task, why = "authorise_penalties", "the sub-account has no mandate, and none of its broker has paid them"
         elif not mandate.daily_limit:
             task, why = "authorise_penalties", "there is no mandate to debit them"

@@ -12,20 +12,20 @@ from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.versions import Gate
 
 
-def match_by_account(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def match_by_account(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Match a new instruction with its counterpart, or let it wait for one."""
     statement = statement_of(books, identifier, row)
-    is_ordered = place.has(Gate.ORDERED_MATCHING)
+    is_ordered = block.has(Gate.ORDERED_MATCHING)
     if is_ordered:
-        found = match_index.take_counterpart(books, place, identifier, statement)
+        found = match_index.take_counterpart(books, block, identifier, statement)
     elif (found := unordered_index.find(books, statement)) is not None:
         unordered_index.strike_counterpart(books, found, statement)
     if found is not None:
-        join(books, place, identifier, row, found)
+        join(books, block, identifier, row, found)
         return
     (match_index.add if is_ordered else unordered_index.wait)(books, identifier, statement)
     if is_ordered:
-        neighbour = match_index.nearest(books, statement, ends_at_large=place.has(Gate.SIMPLE_DEALINGS))
+        neighbour = match_index.nearest(books, statement, ends_at_large=block.has(Gate.SIMPLE_DEALINGS))
     else:
         neighbour = unordered_index.nearest(books, statement)
-    wait_for_counterpart(books, place, identifier, row, neighbour)
+    wait_for_counterpart(books, block, identifier, row, neighbour)

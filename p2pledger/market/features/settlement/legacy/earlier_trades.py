@@ -36,14 +36,14 @@ MAX_FORMER_STEPS: Final = MAX_EFFORT // SEARCH_STEP_WORK
 """The limit on the former keys, and the rows under them, that an operation reads."""
 
 
-def list_earlier_trades(books: Books, place: BlockContext, key: TradeKey) -> None:
+def list_earlier_trades(books: Books, block: BlockContext, key: TradeKey) -> None:
     """List the earlier sides and trades that have a trade key. They are found in the index of references."""
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
     if upgrade is None or key.trade_day >= upgrade.day:
         return
     parts = key_parts(books.state, REFERENCES_FOR_RULES, reference_subject(key.reference), b"")
     for part in islice(parts, MAX_SEARCHED):
-        charge(place, SEARCH_STEP_WORK)
+        charge(block, SEARCH_STEP_WORK)
         for identifier, row in list(islice(books.rows(InstructionRow, part), 2)):
             if row.entry.height >= upgrade.height or row.trade_day != key.trade_day:
                 continue
@@ -52,19 +52,19 @@ def list_earlier_trades(books: Books, place: BlockContext, key: TradeKey) -> Non
             _list_trade_of(books, key, identifier)
 
 
-def list_from_former_keys(books: Books, place: BlockContext, key: TradeKey) -> None:
+def list_from_former_keys(books: Books, block: BlockContext, key: TradeKey) -> None:
     """List the trades that have got a trade key by a registration whose pass has not ended."""
     firms = [holder_of(books, each) for each in key.firms]
     registered = [_newly_registered(books, firm) for firm in firms]
     if not any(registered):
         return
-    place.effort.is_unusual = True
+    block.effort.is_unusual = True
     steps = count()
 
     def take_step() -> None:
-        if next(steps) == MAX_FORMER_STEPS or not place.effort.has_room(SEARCH_STEP_WORK):
+        if next(steps) == MAX_FORMER_STEPS or not block.effort.has_room(SEARCH_STEP_WORK):
             raise Refused(Reason.NOT_PERMITTED, "accounts are being registered; send it again")
-        place.effort.add(SEARCH_STEP_WORK)
+        block.effort.add(SEARCH_STEP_WORK)
 
     for ends in product([firms[0], *registered[0]], [firms[1], *registered[1]]):
         former = key._replace(firms=tuple(sorted(ends)))

@@ -17,19 +17,19 @@ from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, le
 from p2pledger.primitives.chain.versions import Gate
 
 
-def join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+def join(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
     """Join two matching instructions: one becomes the principal, and the other follows it."""
     other_row = require_instruction(books, other)
     legs, other_legs = legs_of(books, identifier), legs_of(books, other)
     mine_counts = is_seller(books, row, legs) and not is_seller(books, other_row, other_legs)
-    if place.has(Gate.FIRMS_MATCH):
+    if block.has(Gate.FIRMS_MATCH):
         row, other_row = _exchange_accounts(books, identifier, row, other, other_row)
-        require_able_to_trade(books, place, other, other_row)
+        require_able_to_trade(books, block, other, other_row)
     last = row.by if row.entry.height >= other_row.entry.height else other_row.by
     if mine_counts:
-        merge_pair(books, place, identifier, row, other, other_row, last)
+        merge_pair(books, block, identifier, row, other, other_row, last)
     else:
-        merge_pair(books, place, other, other_row, identifier, row, last)
+        merge_pair(books, block, other, other_row, identifier, row, last)
 
 
 def _exchange_accounts(

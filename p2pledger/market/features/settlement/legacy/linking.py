@@ -51,7 +51,7 @@ def is_on_party_trade(books: Books, side: bytes) -> bool:
 
 
 def attach_to_trade(
-    books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
+    books: Books, block: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
 ) -> bool:
     """Link a side to the trade that it names, or write it as conflicting. Return False if there is no such trade.
 
@@ -63,23 +63,23 @@ def attach_to_trade(
         found = find_listing(books, key, only)
         candidates = [(only, found[1])] if found and is_unbooked else []
     else:
-        list_earlier_trades(books, place, key)
+        list_earlier_trades(books, block, key)
         candidates = listed(books, key, bit, BOTH_FIRMS)
     conflict, has_retired = b"", False
     for candidate, listing in candidates:
-        place.effort.is_unusual = True
+        block.effort.is_unusual = True
         if (trade := books.row(InstructionRow, candidate)) is None or trade.trade_day != key.trade_day:
             has_retired = True
         elif is_live(books, candidate, trade):
             agreed = listing.legs or legs_of(books, candidate)
-            charge(place, 0 if only else len(agreed) * SEARCH_STEP_WORK)
+            charge(block, 0 if only else len(agreed) * SEARCH_STEP_WORK)
             if side.settle_day == trade.settle_day and (legs := _stated_legs(books, key, identifier, side, agreed)):
-                _link(books, place, key, identifier, side, candidate, legs, agreed)
+                _link(books, block, key, identifier, side, candidate, legs, agreed)
                 list_side(books, key, identifier, trade.origin)
                 return True
             conflict = conflict or candidate
     if conflict:
-        pass_holds(books, place, identifier, side.by, conflict)
+        pass_holds(books, block, identifier, side.by, conflict)
         put_conflicting(books, key, identifier, side, conflict)
     elif has_retired:
         raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
@@ -87,7 +87,7 @@ def attach_to_trade(
 
 
 def attach_without_refusal(
-    books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
+    books: Books, block: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
 ) -> bool:
     """Like ``attach_to_trade``, for a side that is on the ledger already. A refusal makes it conflicting.
 
@@ -95,16 +95,16 @@ def attach_without_refusal(
     """
     mark = books.savepoint()
     with suppress(Refused):
-        return attach_to_trade(books, place, identifier, side, key, only)
+        return attach_to_trade(books, block, identifier, side, key, only)
     books.roll_back_to(mark)
     if not only:
-        list_earlier_trades(books, place, key)
+        list_earlier_trades(books, block, key)
     trades = [only] if only else [each for each, _ in listed(books, key, key.bit_of(books, side.by), BOTH_FIRMS)]
     if not trades:
         return False
     trade = next((each for each in trades if books.row(InstructionRow, each)), trades[0])
     with suppress(Refused):
-        pass_holds(books, place, identifier, side.by, trade)
+        pass_holds(books, block, identifier, side.by, trade)
     put_conflicting(books, key, identifier, replace(side, rule=LINK_REFUSED), trade)
     return True
 
@@ -137,7 +137,7 @@ def _stated_legs(
 
 def _link(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     key: TradeKey,
     identifier: bytes,
     side: InstructionRow,
@@ -146,7 +146,7 @@ def _link(
     agreed: Sequence[LegRow],
 ) -> None:
     """Make a side follow its trade. ``legs`` are those that it states, of the trade's ``agreed`` ones."""
-    pass_holds(books, place, identifier, side.by, principal)
+    pass_holds(books, block, identifier, side.by, principal)
     pass_consents(books, key, identifier, side, principal)
     trade = require_instruction(books, principal)
     own_bit = key.bit_of(books, side.by)
@@ -159,7 +159,7 @@ def _link(
     accounts = [account for account, said in participants if said.affirmed and key.bit_of(books, account) == own_bit]
     for account in accounts if trade.is_open else ():
         if names_own_accounts and states_all_deliveries(agreed, account, legs):
-            trade = with_affirmation(books, place, principal, trade, account)
+            trade = with_affirmation(books, block, principal, trade, account)
     side = with_due(books, identifier, side, None, 0)
     side = replace(side, calendar=trade.calendar, pair=principal, is_principal=False)
     restate(books, identifier, side, side.counterparty, legs)

@@ -47,76 +47,76 @@ from p2pledger.primitives.frozen_records import replace
 
 
 def place_instruction(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, was_waiting: bool = False
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, was_waiting: bool = False
 ) -> None:
     """Link or match a complete bilateral instruction, or let it wait."""
     row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side else None
     if key and not was_waiting:
-        list_from_former_keys(books, place, key)
+        list_from_former_keys(books, block, key)
     attach = attach_without_refusal if was_waiting else attach_to_trade
-    if key and attach(books, place, identifier, row, key):
+    if key and attach(books, block, identifier, row, key):
         return
     statement = statement_of(books, identifier, row)
-    if other := _take_counterpart(books, place, identifier, row, statement):
-        join(books, place, identifier, row, other)
+    if other := _take_counterpart(books, block, identifier, row, statement):
+        join(books, block, identifier, row, other)
     else:
         match_index.add(books, identifier, statement)
-        wait_for_counterpart(books, place, identifier, row, match_index.nearest(books, statement, ends_at_large=True))
+        wait_for_counterpart(books, block, identifier, row, match_index.nearest(books, statement, ends_at_large=True))
     # One half of a pair stands for both.
     if key and not (other and books.row(KeyedInstruction, key.row_key(SIDE, other))):
         list_side(books, key, identifier)
 
 
 def _take_counterpart(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
 ) -> bytes | None:
     """Take a matching instruction from the index. One that can no longer trade is rejected, as it hides others."""
     named = row.counterparty if row.counterparty != statement.counterparty else b""
     for _ in range(MAX_BARRED):
-        if (other := match_index.take_counterpart(books, place, identifier, statement, named)) is None:
+        if (other := match_index.take_counterpart(books, block, identifier, statement, named)) is None:
             return None
         other_row = require_instruction(books, other)
         try:
-            require_able_to_trade(books, place, other, other_row)
+            require_able_to_trade(books, block, other, other_row)
         except Refused:
-            place.effort.is_unusual = True
-            reject(books, place, other, other_row, b"")
+            block.effort.is_unusual = True
+            reject(books, block, other, other_row, b"")
         else:
             return other
-    match_index.continue_search(books, place, identifier, statement)
+    match_index.continue_search(books, block, identifier, statement)
     return None
 
 
-def place_again(books: Books, place: BlockContext, identifier: bytes, trade: bytes) -> None:
+def place_again(books: Books, block: BlockContext, identifier: bytes, trade: bytes) -> None:
     """Offer a new trade to a waiting, conflicting or rejected side with its key. Otherwise the side stays as it is."""
     row = require_instruction(books, identifier)
     if not (row.is_unmatched or can_be_resent(books, identifier, row)):
         return
     if (key := key_of(books, identifier, row)) is None:
         return
-    charge(place, row.leg_count * SEARCH_STEP_WORK)
+    charge(block, row.leg_count * SEARCH_STEP_WORK)
     mark = books.savepoint()
     if row.is_unmatched:
         stop_waiting(books, identifier, row)
     else:
-        row = reopen(books, place, identifier, row)
-    if not attach_without_refusal(books, place, identifier, replace(row, conflict=b"", rule=""), key, trade):
+        row = reopen(books, block, identifier, row)
+    if not attach_without_refusal(books, block, identifier, replace(row, conflict=b"", rule=""), key, trade):
         books.roll_back_to(mark)
 
 
-def place_report(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def place_report(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Make a venue's instruction a trade, unless its firms have matched that trade. Also before rules version 8."""
-    key = key_of(books, identifier, row) if place.has(Gate.FIRMS_MATCH) else None
+    key = key_of(books, identifier, row) if block.has(Gate.FIRMS_MATCH) else None
     if key:
-        list_from_former_keys(books, place, key)
-    sides = sides_with(books, place, key, SIDE) if key else []
+        list_from_former_keys(books, block, key)
+    sides = sides_with(books, block, key, SIDE) if key else []
     if any(is_on_party_trade(books, side) for side in sides):
-        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, REPEATS_TRADE)
+        terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, REPEATS_TRADE)
         return
     if len(sides) == MAX_CANDIDATES:  # A pair may be among the others.
-        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, TOO_MANY_SIDES)
+        terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, TOO_MANY_SIDES)
         return
-    accept_report(books, place, identifier, row)
+    accept_report(books, block, identifier, row)
     for side in sides:
-        place_again(books, place, side, identifier)
+        place_again(books, block, side, identifier)

@@ -49,15 +49,15 @@ _MATURED: Final = int(AssetFlag.MATURED)
 
 
 def list_failure(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
 ) -> InstructionRow:
     """List a trade after a failed attempt, note its penalty and schedule its retry. Return its row, unwritten."""
-    if place.has(Gate.SETTLEMENT_QUEUE):
-        again_ms = _enqueue_fail(books, place, identifier, row, None if row.is_locked else unfunded_leg_of(refusal))
+    if block.has(Gate.SETTLEMENT_QUEUE):
+        again_ms = _enqueue_fail(books, block, identifier, row, None if row.is_locked else unfunded_leg_of(refusal))
     else:
-        again_ms = list_for_retry(books, place, identifier, row, short_leg_of(refusal))
+        again_ms = list_for_retry(books, block, identifier, row, short_leg_of(refusal))
     if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
-        note_fail(books, place, identifier, row, short_leg_of(refusal))
+        note_fail(books, block, identifier, row, short_leg_of(refusal))
     row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
     return replace(row, reason=iso_reason_of(refusal, is_locked=row.is_locked), rule=refusal.rule)
 
@@ -68,10 +68,10 @@ def may_settle_gross(books: Books, market: MarketRow, accounts: set[bytes]) -> b
 
 
 def list_between_cycles(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
 ) -> None:
     """List a netted trade after a gross retry. A shortfall changes no penalty, and the row keeps its reason."""
-    attempted = replace(place, time_ms=place.as_of_ms)
+    attempted = replace(block, time_ms=block.as_of_ms)
     if (short_leg := short_leg_of(refusal)) is not None:
         _enqueue_fail(books, attempted, identifier, row, short_leg)
     elif refusal.reason is not Reason.TOO_EARLY:
@@ -79,7 +79,7 @@ def list_between_cycles(
 
 
 def _enqueue_fail(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
 ) -> int:
     """List a trade under what its attempt lacked, and return the time of its review.
 
@@ -87,33 +87,33 @@ def _enqueue_fail(
     """
     calendar = require_calendar(books, row.calendar)
     is_daily = short_leg is not None or bool(row.holds)
-    review_ms = next_review_ms(books, calendar, row, place.time_ms, is_daily=is_daily)
+    review_ms = next_review_ms(books, calendar, row, block.time_ms, is_daily=is_daily)
     if row.is_agreed:
-        day = open_day(calendar, place.time_ms)
-        is_served = day is not None and day >= row.effective_day and retries_intraday(books, place, calendar)
-        clear_entries(books, identifier, place.time_ms if is_served else after_cycle_ms(books, calendar, review_ms))
+        day = open_day(calendar, block.time_ms)
+        is_served = day is not None and day >= row.effective_day and retries_intraday(books, block, calendar)
+        clear_entries(books, identifier, block.time_ms if is_served else after_cycle_ms(books, calendar, review_ms))
         if not row.holds:
-            _wait_for_cure(books, place, identifier, row, short_leg, is_served=is_served)
+            _wait_for_cure(books, block, identifier, row, short_leg, is_served=is_served)
     return paced_review_ms(books, calendar, review_ms)
 
 
 def _wait_for_cure(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None, *, is_served: bool
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None, *, is_served: bool
 ) -> None:
     legs = legs_of(books, identifier)
     if short_leg is None:
         depends_on_rule = not is_netted(books, row.calendar)
     else:
-        depends_on_rule = _wait_for_units(books, place, identifier, row, legs, legs[short_leg])
+        depends_on_rule = _wait_for_units(books, block, identifier, row, legs, legs[short_leg])
     if depends_on_rule and is_served:
-        wait_for_rule(books, place, identifier, row)
+        wait_for_rule(books, block, identifier, row)
     elif depends_on_rule:
         clear_entries(books, identifier)
-        wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
+        wait_on(books, block, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
 
 
 def _wait_for_units(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
 ) -> bool:
     """List a trade that is short. Return whether a change of the rules could cure it too."""
     owed, first = deliveries_of(legs), short.asset + short.giver
@@ -128,13 +128,13 @@ def _wait_for_units(
         free, whole = free_units(books, holding), owed[holding] - committed.get(holding, 0)
         needed = ceil(share * owed[holding]) - committed.get(holding, 0) if share else whole
         if needed <= free:
-            usable = usable_units(books, place, holding[16:], holding[:16])
+            usable = usable_units(books, block, holding[16:], holding[:16])
             is_encumbered |= usable < free or (whole <= free and not is_netted(books, row.calendar))
             if needed <= usable:  # Doubling bounds the retries of a part that fails for another reason.
                 needed = min(whole, 2 * usable + 1)
             needed = free + max(1, needed - usable)
         balances[holding] = needed
-    wait_on(books, place, identifier, row, balances)
+    wait_on(books, block, identifier, row, balances)
     expect_receipts(books, identifier, row, legs, lacking)
     awaits_redemption = bool(require_asset(books, short.asset).flags & _MATURED)
     return (is_encumbered or awaits_redemption) and has_parts_left(books, identifier)

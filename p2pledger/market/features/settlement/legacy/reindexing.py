@@ -13,29 +13,29 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 
 
-def schedule_reindexing(books: Books, place: BlockContext) -> None:
+def schedule_reindexing(books: Books, block: BlockContext) -> None:
     """Schedule ``reindex_unmatched`` ahead of other tasks while rows of an earlier rules version are in MATCHING."""
-    if place.has(Gate.ORDERED_MATCHING) and _first_unindexed(books) is not None:
+    if block.has(Gate.ORDERED_MATCHING) and _first_unindexed(books) is not None:
         schedule(books, 0, DueKind.REINDEX_UNMATCHED, bytes(32))
 
 
-def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
+def reindex_unmatched(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
 
     If the reference is the digest of two parties, it continues their unfinished searches instead.
     """
     if any(reference):
-        return continue_searches(books, place, reference)
+        return continue_searches(books, block, reference)
     if (first := _first_unindexed(books)) is None:
         return 1
     identifier, statement = first[0][32:], first[1]
     row = require_instruction(books, identifier)
     unordered_index.strike(books, identifier, statement)
     if not try_to_join(
-        books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
+        books, block, identifier, row, lambda: match_index.take_counterpart(books, block, identifier, statement)
     ):
         match_index.add(books, identifier, statement)
-    schedule_reindexing(books, place)
+    schedule_reindexing(books, block)
     return row.leg_count
 
 

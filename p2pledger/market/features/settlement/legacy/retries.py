@@ -27,7 +27,7 @@ from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
 
 
-def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
+def retry_funded(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: retries one failing instruction that waits for a holding's units, if these have arrived.
 
     The instruction leaves the holding's waiting list, and so does one whose cut-off has passed. The task then schedules
@@ -37,52 +37,52 @@ def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
     """
     heads = list(islice(queue_heads(books, reference), MAX_SAMPLED))
     for cost, (key, waiting) in enumerate(heads, 1):
-        at = _as_of(books, place, reference, waiting.until_ms)
+        at = _as_of(books, block, reference, waiting.until_ms)
         is_outdated = at.as_of_ms > waiting.until_ms
-        if is_outdated or waiting.is_funded(books, place):
+        if is_outdated or waiting.is_funded(books, block):
             books.put(Waiting, key, None)
             schedule(books, at.as_of_ms, DueKind.RETRY_FUNDED, reference)
             if not is_outdated:
                 return cost + _retry(books, at, waiting.instruction)
-            keep_waiting(books, place, waiting)
+            keep_waiting(books, block, waiting)
             return cost
     return max(1, len(heads))
 
 
-def _as_of(books: Books, place: BlockContext, holding: bytes, until_ms: int) -> BlockContext:
+def _as_of(books: Books, block: BlockContext, holding: bytes, until_ms: int) -> BlockContext:
     """Return the block context in which to check the instructions that wait for a holding's units.
 
     If a backlog has delayed the check past the cut-off, the instructions are checked as of that cut-off. This holds
     until the task that deletes their waiting list has run.
     """
     backlog = backlog_of(books)
-    if backlog is None or not backlog.first_ms <= until_ms < place.time_ms:
-        return place
+    if backlog is None or not backlog.first_ms <= until_ms < block.time_ms:
+        return block
     is_valid = is_scheduled(books, until_ms + 1, DueKind.RETRY_FUNDED, holding)
-    return replace(place, cut_off_ms=until_ms) if is_valid else place
+    return replace(block, cut_off_ms=until_ms) if is_valid else block
 
 
-def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
+def _retry(books: Books, block: BlockContext, identifier: bytes) -> int:
     row = books.row(InstructionRow, identifier)
     if row is None or not row.is_open or row.is_locked or row.due_kind != DueKind.RECYCLE:
         return 0
     legs, market = legs_of(books, identifier), market_of(books, row.calendar)
     if market is None or market.mode is not NettingMode.BOTH:
         # RECYCLE sorts before RETRY_FUNDED, so the attempt precedes the checks that are scheduled here.
-        if row.due_ms > place.as_of_ms:
-            put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.as_of_ms))
+        if row.due_ms > block.as_of_ms:
+            put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, block.as_of_ms))
     elif may_settle_gross(books, market, {account for leg in legs for account in (leg.giver, leg.taker)}):
         # A RECYCLE task would close a cycle. A gross shortfall blames nobody, since only nets need funding here.
         mark = books.savepoint()
         try:
-            settle_instruction(books, place, identifier, row, 0)
+            settle_instruction(books, block, identifier, row, 0)
         except Refused as refusal:
             books.roll_back_to(mark)
-            attempted = replace(place, time_ms=place.as_of_ms)
+            attempted = replace(block, time_ms=block.as_of_ms)
             if (short_leg := short_leg_of(refusal)) is not None:
                 wait_for_units(books, attempted, identifier, row, short_leg)
             elif refusal.reason is not Reason.TOO_EARLY:  # Units are no longer the obstacle, and nothing will retry.
                 note_fail(books, attempted, identifier, row, None)
     for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
-        schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
+        schedule(books, block.as_of_ms, DueKind.RETRY_FUNDED, holding)
     return len(legs)

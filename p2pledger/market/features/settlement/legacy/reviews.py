@@ -61,12 +61,12 @@ class Review(PartRow):
     due_ms: int = 0
 
 
-def schedule_retries(books: Books, place: BlockContext, parent: core.Version, branch: core.Branch) -> None:
+def schedule_retries(books: Books, block: BlockContext, parent: core.Version, branch: core.Branch) -> None:
     """At the end of a block, schedule the retries and passes that its changes call for."""
     if books.is_empty(Table.FAILS, Waiting.prefix()) and books.is_empty(Table.FAILS, Blocked.prefix()):
         return
-    kinds = [] if schedule_funded(books, place) else [Waiting.kind]
-    if not place.has(Gate.REAL_TIME_SETTLEMENT):
+    kinds = [] if schedule_funded(books, block) else [Waiting.kind]
+    if not block.has(Gate.REAL_TIME_SETTLEMENT):
         return
     if any(books.rows(Blocked)):
         kinds.append(Blocked.kind)
@@ -76,40 +76,40 @@ def schedule_retries(books: Books, place: BlockContext, parent: core.Version, br
         reference = bytes((kind,)).ljust(32, b"\0")
         review = books.row(Review, Review.key(reference))
         if review is None or not is_scheduled(books, review.due_ms, DueKind.REVIEW_FAILS, reference):
-            _schedule_page(books, place, reference, Review())
+            _schedule_page(books, block, reference, Review())
         elif review.after:
             books.put(Review, Review.key(reference), replace(review, repeats=True))
 
 
-def review_fails(books: Books, place: BlockContext, reference: bytes) -> int:
+def review_fails(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: one page of a pass. It only schedules attempts, so no closed register can hold it up."""
     review = books.row(Review, Review.key(reference)) or Review()
     review_page = _review_waiting if reference[0] == Waiting.kind else _review_blocked
-    if after := review_page(books, place, review.after or None):
-        _schedule_page(books, place, reference, Review(after, review.repeats))
+    if after := review_page(books, block, review.after or None):
+        _schedule_page(books, block, reference, Review(after, review.repeats))
     elif review.repeats:
-        _schedule_page(books, place, reference, Review())
+        _schedule_page(books, block, reference, Review())
     else:
         books.put(Review, Review.key(reference), None)
     return BLOCKED_PAGE
 
 
-def _schedule_page(books: Books, place: BlockContext, reference: bytes, review: Review) -> None:
-    due_ms = place.time_ms + PAGE_INTERVAL_MS
+def _schedule_page(books: Books, block: BlockContext, reference: bytes, review: Review) -> None:
+    due_ms = block.time_ms + PAGE_INTERVAL_MS
     books.put(Review, Review.key(reference), replace(review, due_ms=due_ms))
     schedule(books, due_ms, DueKind.REVIEW_FAILS, reference)
 
 
-def _review_waiting(books: Books, place: BlockContext, after: bytes | None) -> bytes:
+def _review_waiting(books: Books, block: BlockContext, after: bytes | None) -> bytes:
     heads = list(islice(queue_heads(books, after=after), WAITING_PAGE))
-    check_heads(books, place, heads)
+    check_heads(books, block, heads)
     return heads[-1][0][:41] + b"\xff" * 40 if len(heads) == WAITING_PAGE else b""
 
 
-def _review_blocked(books: Books, place: BlockContext, after: bytes | None) -> bytes:
+def _review_blocked(books: Books, block: BlockContext, after: bytes | None) -> bytes:
     keys = [key for key, _ in islice(books.rows(Blocked, after=after), BLOCKED_PAGE)]
     for key in keys:
         books.put(Blocked, key, None)  # Another failure lists it again.
         if (row := books.row(InstructionRow, key[1:33])) is not None:
-            retry_in_real_time(books, place, key[1:33], row)
+            retry_in_real_time(books, block, key[1:33], row)
     return keys[-1] if len(keys) == BLOCKED_PAGE else b""

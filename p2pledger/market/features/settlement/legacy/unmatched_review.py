@@ -30,17 +30,17 @@ class UnmatchedReview(PartRow):
     after: bytes
 
 
-def schedule_review(books: Books, place: BlockContext) -> None:
+def schedule_review(books: Books, block: BlockContext) -> None:
     """Begin the pass over older instructions, unless it has begun or could find none."""
-    if not place.has(Gate.UNMATCHED_WAIT_IS_LIMITED) or books.is_empty(Table.INSTRUCTIONS):
+    if not block.has(Gate.UNMATCHED_WAIT_IS_LIMITED) or books.is_empty(Table.INSTRUCTIONS):
         return
-    after = due_key(timeout_ms(place), DueKind.UNMATCHED_TIMEOUT, b"\xff" * 32)
+    after = due_key(timeout_ms(block), DueKind.UNMATCHED_TIMEOUT, b"\xff" * 32)
     if books.scan_stored(Table.DUE, b"", after, 1) and books.row(UnmatchedReview, UnmatchedReview.key()) is None:
         books.put(UnmatchedReview, UnmatchedReview.key(), UnmatchedReview(after))
-        schedule(books, place.time_ms, DueKind.REVIEW_UNMATCHED, bytes(32))
+        schedule(books, block.time_ms, DueKind.REVIEW_UNMATCHED, bytes(32))
 
 
-def review_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
+def review_unmatched(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: gives a timeout to the unmatched instructions in the next page of the task queue."""
     review = books.row(UnmatchedReview, UnmatchedReview.key())
     if review is None or not review.after:
@@ -48,10 +48,10 @@ def review_unmatched(books: Books, place: BlockContext, reference: bytes) -> int
     keys, cost = [key for key, _ in islice(books.rows(Due, after=review.after), PAGE_TASKS)], 1
     for item in map(DueItem.of, keys):
         if item.kind is DueKind.INSTRUCTION_EXPIRY and (row := books.row(InstructionRow, item.reference)):
-            put_instruction(books, item.reference, with_expiry(books, place, item.reference, row))
+            put_instruction(books, item.reference, with_expiry(books, block, item.reference, row))
             cost += 1
     has_more = len(keys) == PAGE_TASKS
     books.put(UnmatchedReview, UnmatchedReview.key(), UnmatchedReview(keys[-1] if has_more else b""))
     if has_more:
-        schedule(books, place.time_ms + 1, DueKind.REVIEW_UNMATCHED, reference)
+        schedule(books, block.time_ms + 1, DueKind.REVIEW_UNMATCHED, reference)
     return cost

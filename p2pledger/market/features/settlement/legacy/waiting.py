@@ -63,8 +63,8 @@ class Waiting(PartRow):
     needed: int
     until_ms: int
 
-    def is_funded(self, books: Books, place: BlockContext) -> bool:
-        return unreserved(books, place, self.account, self.asset) >= self.needed
+    def is_funded(self, books: Books, block: BlockContext) -> bool:
+        return unreserved(books, block, self.account, self.asset) >= self.needed
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,31 +93,31 @@ def queue_heads(books: Books, holding: bytes = b"", after: bytes | None = None) 
 
 
 def list_for_retry(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
 ) -> int:
     """List an instruction after a failed attempt, and return the time of its next one."""
     calendar = require_calendar(books, row.calendar)
     if short_leg is not None and not row.is_locked:
-        wait_for_units(books, place, identifier, row, short_leg)
-    if calendar.real_time and open_day(calendar, place.time_ms) is not None:
+        wait_for_units(books, block, identifier, row, short_leg)
+    if calendar.real_time and open_day(calendar, block.time_ms) is not None:
         note_blocked(books, identifier, row, short_leg)
-    return next_attempt_ms(books, calendar, row.effective_day, place.time_ms)
+    return next_attempt_ms(books, calendar, row.effective_day, block.time_ms)
 
 
-def wait_for_units(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int) -> None:
+def wait_for_units(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int) -> None:
     """List an instruction under the holding that was short."""
-    if (until_ms := _waits_until_ms(books, place, row)) is None:
+    if (until_ms := _waits_until_ms(books, block, row)) is None:
         return
     legs = legs_of(books, identifier)
     giver, asset = legs[short_leg].giver, legs[short_leg].asset
     needed = sum(leg.amount for leg in legs if (leg.giver, leg.asset) == (giver, asset))
     needed += allocated(books, giver, asset) - committed_to(books, identifier, row).get((giver, asset), 0)
-    free = unreserved(books, place, giver, asset)
+    free = unreserved(books, block, giver, asset)
     if _allows_parts(books, identifier, row):
         needed = min(needed, 2 * free + 1)  # Doubling bounds the retries that end below a minimum quantity.
     # A retry needs new units, so retries cannot loop.
     if (needed := max(needed, free + 1)) <= U64_MAX:
-        _add(books, place, Waiting(identifier, asset, giver, needed, until_ms))
+        _add(books, block, Waiting(identifier, asset, giver, needed, until_ms))
 
 
 def note_blocked(books: Books, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
@@ -136,13 +136,13 @@ def forget_blocked(books: Books, identifier: bytes) -> None:
         books.put(Blocked, Blocked.key(identifier), None)
 
 
-def retry_released(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def retry_released(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have a failing instruction retried in the next block, because a hold on it was released."""
-    if place.has(Gate.SETTLEMENT_QUEUE) and not _has_failed_before_queue(books, identifier, row):
+    if block.has(Gate.SETTLEMENT_QUEUE) and not _has_failed_before_queue(books, identifier, row):
         return
-    if (until_ms := _waits_until_ms(books, place, row)) is not None:
+    if (until_ms := _waits_until_ms(books, block, row)) is not None:
         leg = legs_of(books, identifier)[0]
-        _add(books, place, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
+        _add(books, block, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
 
 
 def _has_failed_before_queue(books: Books, identifier: bytes, row: InstructionRow) -> bool:
@@ -150,21 +150,21 @@ def _has_failed_before_queue(books: Books, identifier: bytes, row: InstructionRo
     return row.entry.height < upgrade.height and queued_trade(books, identifier) is None
 
 
-def keep_waiting(books: Books, place: BlockContext, waiting: Waiting) -> None:
+def keep_waiting(books: Books, block: BlockContext, waiting: Waiting) -> None:
     """Put an instruction back on its waiting list if a calendar change has moved that day's cut-off to a later time."""
     row = books.row(InstructionRow, waiting.instruction)
-    until_ms = _waits_until_ms(books, place, row) if row is not None and row.is_open else None
+    until_ms = _waits_until_ms(books, block, row) if row is not None and row.is_open else None
     if row is not None and until_ms is not None and until_ms > waiting.until_ms:
         calendar = require_calendar(books, row.calendar)
         if calendar.day_of(until_ms) == calendar.day_of(waiting.until_ms):
-            _add(books, place, replace(waiting, until_ms=until_ms))
+            _add(books, block, replace(waiting, until_ms=until_ms))
 
 
-def _waits_until_ms(books: Books, place: BlockContext, row: InstructionRow) -> int | None:
+def _waits_until_ms(books: Books, block: BlockContext, row: InstructionRow) -> int | None:
     calendar = require_calendar(books, row.calendar)
-    if not place.has(Gate.RETRY_WHEN_FUNDED) or not (calendar.real_time or fail_rules_of(books, row.calendar)):
+    if not block.has(Gate.RETRY_WHEN_FUNDED) or not (calendar.real_time or fail_rules_of(books, row.calendar)):
         return None
-    day = open_day(calendar, place.time_ms)
+    day = open_day(calendar, block.time_ms)
     return None if day is None else calendar.cut_off_ms(day)
 
 
@@ -177,31 +177,31 @@ def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     return has_parts_left(books, identifier)
 
 
-def _add(books: Books, place: BlockContext, waiting: Waiting) -> None:
+def _add(books: Books, block: BlockContext, waiting: Waiting) -> None:
     holding, until_ms = holding_id(waiting.asset, waiting.account), min(waiting.until_ms, U64_MAX - 1)
     key = Waiting.key(holding, until_ms.to_bytes(8, "big"), waiting.needed.to_bytes(8, "big"), waiting.instruction)
     books.put(Waiting, key, replace(waiting, until_ms=until_ms))
-    for time_ms in (place.time_ms, max(place.time_ms, until_ms - _LAST_CHECK_MS), until_ms, until_ms + 1):
+    for time_ms in (block.time_ms, max(block.time_ms, until_ms - _LAST_CHECK_MS), until_ms, until_ms + 1):
         schedule(books, time_ms, DueKind.RETRY_FUNDED, holding)
 
 
-def schedule_funded(books: Books, place: BlockContext) -> bool:
+def schedule_funded(books: Books, block: BlockContext) -> bool:
     """At the end of a block, schedule retries for the holdings that now have the units which an instruction waits for.
 
     Only a bounded sample of the holdings is examined. The block's height determines where the sample starts.
     Return whether the sample has certainly covered them all.
     """
-    if not place.has(Gate.RETRY_WHEN_FUNDED) or next(queue_heads(books), None) is None:
+    if not block.has(Gate.RETRY_WHEN_FUNDED) or next(queue_heads(books), None) is None:
         return True
-    start = Waiting.key(object_id(Settle.code, bytes(32), place.height.to_bytes(16, "big")))
+    start = Waiting.key(object_id(Settle.code, bytes(32), block.height.to_bytes(16, "big")))
     wrapped = takewhile(lambda head: head[0] <= start, queue_heads(books))
     heads = list(islice(chain(queue_heads(books, after=start), wrapped), MAX_SAMPLED))
-    check_heads(books, place, heads)
+    check_heads(books, block, heads)
     return len(heads) < MAX_SAMPLED
 
 
-def check_heads(books: Books, place: BlockContext, heads: Iterable[tuple[bytes, Waiting]]) -> None:
+def check_heads(books: Books, block: BlockContext, heads: Iterable[tuple[bytes, Waiting]]) -> None:
     """Schedule a retry for each funded one among these results of ``queue_heads``."""
     for key, waiting in heads:
-        if place.time_ms <= waiting.until_ms and waiting.is_funded(books, place):
-            schedule(books, place.time_ms, DueKind.RETRY_FUNDED, key[1:33])
+        if block.time_ms <= waiting.until_ms and waiting.is_funded(books, block):
+            schedule(books, block.time_ms, DueKind.RETRY_FUNDED, key[1:33])

@@ -49,54 +49,54 @@ from p2pledger.primitives.reasons import Reason
 
 
 def match_affirmed(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
 ) -> None:
     """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
-    if place.has(Gate.FIRMS_MATCH):
-        _require_affirmable(books, place, identifier, row, is_separate=is_separate)
+    if block.has(Gate.FIRMS_MATCH):
+        _require_affirmable(books, block, identifier, row, is_separate=is_separate)
     stop_waiting(books, identifier, row)
-    if place.has(Gate.TRADES_SETTLE_ONCE):
-        statement = statement_of(books, identifier, row, with_accounts=place.has(Gate.PLACE_OF_TRADE))
-        own = None if is_separate else find_own_side(books, place, identifier, row, statement)
+    if block.has(Gate.TRADES_SETTLE_ONCE):
+        statement = statement_of(books, identifier, row, with_accounts=block.has(Gate.PLACE_OF_TRADE))
+        own = None if is_separate else find_own_side(books, block, identifier, row, statement)
         differing = set(differing_fields(statement, own[1])) if own else set()
-        if own and place.has(Gate.FIRMS_MATCH):
+        if own and block.has(Gate.FIRMS_MATCH):
             _require_same_trade(books, identifier, row, own[0], differing)
         if own and differing - {"reference"}:
-            row = _supersede(books, place, identifier, row, own[0])
+            row = _supersede(books, block, identifier, row, own[0])
         elif own:
             match_index.remove(books, *own)
-            join_waiting(books, place, identifier, row, own[0])
+            join_waiting(books, block, identifier, row, own[0])
             return
         record_affirmed(books, identifier, row, statement)
-    match_instruction(books, place, identifier, row, row.counterparty)
+    match_instruction(books, block, identifier, row, row.counterparty)
 
 
-def _supersede(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
+def _supersede(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
     """Cancel the counterparty's own side. Return the affirmed row, which takes over its holds and choices of parts."""
     own_row = require_instruction(books, own)
     for account in (row.by, row.counterparty):
         row = carry(books, identifier, row, account, require_participant(books, own, account))
         if books.row(PartialConsent, PartialConsent.key(account, identifier)) is None:
             pass_consent(books, own, own_row, account, identifier, account)
-    terminate(books, place, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
+    terminate(books, block, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
     return row
 
 
 def _require_affirmable(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
 ) -> None:
     require_present_units(books, (leg.asset for leg in legs_of(books, identifier)), row.trade_day)
     if row.conflict:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
-    if place.has(Gate.PLACE_OF_TRADE):
-        place.effort.is_unusual |= row.is_side and (bool(row.rule) or any(books.rows(Rekeying)))
-        require_no_doubt(books, place, record_of(books, identifier, row))
+    if block.has(Gate.PLACE_OF_TRADE):
+        block.effort.is_unusual |= row.is_side and (bool(row.rule) or any(books.rows(Rekeying)))
+        require_no_doubt(books, block, record_of(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side and not is_separate else None
     if key is None:
         return
-    if not place.has(Gate.PLACE_OF_TRADE):
-        list_from_former_keys(books, place, key)
-    sides = sides_with(books, place, key, SIDE, ON_VENUE_TRADE, besides=identifier)
+    if not block.has(Gate.PLACE_OF_TRADE):
+        list_from_former_keys(books, block, key)
+    sides = sides_with(books, block, key, SIDE, ON_VENUE_TRADE, besides=identifier)
     if trade := booked_trade(books, key, row.counterparty, sides):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")
 

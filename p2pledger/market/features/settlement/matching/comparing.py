@@ -84,13 +84,13 @@ def has_same_principal(
     return are_equal and not left and report.row.settle_day == trade.row.settle_day
 
 
-def whole_legs(books: Books, place: BlockContext, key: TradeKey, trade: TradeRecord) -> list[LegRow]:
+def whole_legs(books: Books, block: BlockContext, key: TradeKey, trade: TradeRecord) -> list[LegRow]:
     """Return the legs of a trade and of its settled parts, and its added charges.
 
     All but those between the two firms count as charges, since a trade from before rules version 9 has no labels.
     """
     parts = (books.row(Pieces, Pieces.key(trade.id)) or Pieces()).parts
-    charge(place, parts * SEARCH_STEP_WORK)
+    charge(block, parts * SEARCH_STEP_WORK)
     legs = [*trade.legs, *(leg for number in range(parts) for leg in legs_of(books, part_id(trade.id, number + 1)))]
     return [*(replace(leg, is_charge=not is_between_firms(books, key, leg)) for leg in legs), *trade.row.added_charges]
 

@@ -76,24 +76,24 @@ class Decision:
     """Whether only the firms can say if the two are the same trade."""
 
 
-def decide_side(books: Books, place: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
+def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
     """Compare a side with the existing trades, or by reference with ``only`` that one."""
     classes = key.bit_of(books, side.sender), BOTH_FIRMS
     if key.reference:
-        list_earlier_trades(books, place, key)
-        decision = _compare_with_trades(books, place, side, key, listed(books, key, *classes, only=only))
+        list_earlier_trades(books, block, key)
+        decision = _compare_with_trades(books, block, side, key, listed(books, key, *classes, only=only))
         if decision.answer is not Answer.NEW:
             return decision
     elif side.row.venue:
         equal = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *classes)
-        decision = _compare_with_trades(books, place, side, key, equal)
+        decision = _compare_with_trades(books, block, side, key, equal)
         return Decision(Answer.NEW) if decision.answer is Answer.CONFLICT else decision
-    if trade := doubted_trade(books, place, side, key):
+    if trade := doubted_trade(books, block, side, key):
         return Decision(Answer.CONFLICT, trade, is_in_doubt=True)
     return Decision(Answer.NEW)
 
 
-def doubted_trade(books: Books, place: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
+def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
     """Return a venue's trade or an allocation that a side may repeat without saying so; empty if there is none.
 
     An allocation can be over the counter too, so only a reference tells such a side from it.
@@ -102,26 +102,26 @@ def doubted_trade(books: Books, place: BlockContext, side: TradeRecord, key: Tra
         return TradeId(b"")
     terms = terms_key(books, key, side.row, side.legs)
     for identifier, _ in with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS):
-        place.effort.is_unusual = True
+        block.effort.is_unusual = True
         if not side.row.otc or ((trade := books.row(InstructionRow, identifier)) and not trade.place_of_trade):
             return TradeId(identifier)
     return TradeId(b"")
 
 
 def _compare_with_trades(
-    books: Books, place: BlockContext, side: TradeRecord, key: TradeKey, candidates: Listings
+    books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, candidates: Listings
 ) -> Decision:
     """Choose among a side's candidates: the nearest equal one, or else a differing one, or else a retired one."""
     equal: list[tuple[tuple[bool, int], Decision]] = []
     conflict = repeat = None
     for identifier, listing in candidates:
-        place.effort.is_unusual = True
+        block.effort.is_unusual = True
         trade = load_trade(books, identifier)
         if trade is None or trade.row.trade_day != key.trade_day:
             repeat = repeat or Decision(Answer.REPEAT, TradeId(identifier))
         elif is_live(books, trade.id, trade.row) and _may_be_its_place(books, side, trade, key):
             agreed = first_legs(books, trade, listing)
-            charge(place, len(agreed) * SEARCH_STEP_WORK)
+            charge(block, len(agreed) * SEARCH_STEP_WORK)
             if (link := compare_side(books, key, side, trade, agreed)) is None:
                 conflict = conflict or Decision(Answer.CONFLICT, trade.id)
                 continue
@@ -156,7 +156,7 @@ def first_legs(books: Books, trade: TradeRecord, listing: KeyedInstruction | Non
 
 
 def decide_report(
-    books: Books, place: BlockContext, report: TradeRecord, key: TradeKey, sides: Sequence[bytes]
+    books: Books, block: BlockContext, report: TradeRecord, key: TradeKey, sides: Sequence[bytes]
 ) -> Decision:
     """Compare a venue's report with the firms' own trades. ``sides`` are the sides that name it."""
     equal = dict(with_equal_terms(books, terms_key(books, key, report.row, report.legs), UNREPORTED))
@@ -173,7 +173,7 @@ def decide_report(
             conflict = conflict or trade.id
         elif trade.row.matched is Matched.UNMATCHED:
             waiting_firms |= key.bit_of(books, trade.sender)
-    place.effort.is_unusual |= bool(equal)
+    block.effort.is_unusual |= bool(equal)
     if not conflict and waiting_firms != BOTH_FIRMS:
         free = (each for each in equal if not any(held.has_same_figures for held in held_reports(books, each)))
         conflict = _held_back_by(books, report) or TradeId(next(free, b""))
@@ -187,12 +187,12 @@ def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
     return TradeId(b"" if has_ended else report.row.conflict)
 
 
-def sides_awaiting(books: Books, place: BlockContext, report: TradeRecord, key: TradeKey) -> list[bytes]:
+def sides_awaiting(books: Books, block: BlockContext, report: TradeRecord, key: TradeKey) -> list[bytes]:
     """Return the sides without a reference that wait for this venue's trade with these terms, the nearest first."""
     terms, venue = terms_key(books, key, report.row, first_legs(books, report)), report.row.place_of_trade
     found = []
     for identifier, _ in with_equal_terms(books, terms, AWAITING_REPORT + 1, AWAITING_REPORT + 2):
-        charge(place, SEARCH_STEP_WORK)
+        charge(block, SEARCH_STEP_WORK)
         side = load_trade(books, identifier)
         if side and side.row.venue and venue and firm_of(books, side.row.venue) == firm_of(books, venue):
             found.append((abs(terms_key(books, key, side.row, side.legs).cash - terms.cash), identifier))

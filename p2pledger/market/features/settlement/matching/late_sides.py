@@ -27,13 +27,13 @@ MAX_MISSED: Final = 4
 """The limit on the reorganisations that a trade goes through at its match."""
 
 
-def may_match_late(place: BlockContext, row: InstructionRow) -> bool:
-    return place.has(Gate.LATE_SIDES) and row.is_bilateral and row.leg_count <= LEGS_IN_BASE_COST
+def may_match_late(block: BlockContext, row: InstructionRow) -> bool:
+    return block.has(Gate.LATE_SIDES) and row.is_bilateral and row.leg_count <= LEGS_IN_BASE_COST
 
 
-def keeps_its_units(place: BlockContext, row: InstructionRow) -> bool:
+def keeps_its_units(block: BlockContext, row: InstructionRow) -> bool:
     """Return whether an instruction waits through a reorganisation: an unmatched side, or a report in doubt."""
-    return row.is_unmatched and (may_match_late(place, row) or row.origin is Origin.VENUE)
+    return row.is_unmatched and (may_match_late(block, row) or row.origin is Origin.VENUE)
 
 
 def first_missed(
@@ -58,25 +58,25 @@ def require_present_units(books: Books, assets: Iterable[bytes], trade_day: int)
 
 
 def with_missed_transformations(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow
 ) -> InstructionRow:
     """Transform a pair or report that is being matched by the reorganisations since its trade date. Return its row."""
     legs, after_ms, done = legs_of(books, identifier), 0, set[bytes]()
     while missed := first_missed(books, (leg.asset for leg in legs), row.trade_day, after_ms, done):
         record_ms, change = missed
-        outturns = {at: _outturn(books, place, change, leg) for at, leg in enumerate(legs) if leg.asset == change.asset}
+        outturns = {at: _outturn(books, block, change, leg) for at, leg in enumerate(legs) if leg.asset == change.asset}
         problem = obstacle(books, identifier, row, outturns, is_firm=False)
         if problem or len(done) == MAX_MISSED:
             raise Refused(Reason.BAD_VALUE_DATE, f"{change.title}: {problem or 'too many reorganisations'}")
-        row = transform(books, place, identifier, row, outturns, record_ms, change.title, {})
+        row = transform(books, block, identifier, row, outturns, record_ms, change.title, {})
         legs, after_ms = legs_of(books, identifier), record_ms - 1  # Another security may have the same record date.
         done.add(change.id)
-        place.effort.add(len(legs) * LEG_WORK)
+        block.effort.add(len(legs) * LEG_WORK)
     return row
 
 
-def _outturn(books: Books, place: BlockContext, change: Change, leg: LegRow) -> dict[bytes, int]:
+def _outturn(books: Books, block: BlockContext, change: Change, leg: LegRow) -> dict[bytes, int]:
     if outturn := change.outturn(leg.amount):
         return outturn
-    owed = owed_for(books, place, change, leg.amount, leg.taker)
+    owed = owed_for(books, block, change, leg.amount, leg.taker)
     return {} if change.asset in owed else owed

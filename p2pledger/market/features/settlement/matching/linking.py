@@ -58,27 +58,27 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import IN_DOUBT
 
 
-def sides_with(books: Books, place: BlockContext, key: TradeKey, *classes: int, besides: bytes = b"") -> list[bytes]:
+def sides_with(books: Books, block: BlockContext, key: TradeKey, *classes: int, besides: bytes = b"") -> list[bytes]:
     """Return the first sides with a trade key. Some may have retired."""
-    list_earlier_trades(books, place, key)
+    list_earlier_trades(books, block, key)
     sides = [side for side, _ in listed(books, key, *classes) if side != besides]
     if sides:
-        charge(place, len(sides) * SEARCH_STEP_WORK)
+        charge(block, len(sides) * SEARCH_STEP_WORK)
     return sides
 
 
 def link_side(
-    books: Books, place: BlockContext, key: TradeKey, side: TradeRecord, principal: TradeId, link: Link
+    books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, principal: TradeId, link: Link
 ) -> None:
     """Make a side follow its trade. It affirms for its accounts if it states exactly what they deliver."""
-    pass_holds(books, place, side.id, side.sender, principal)
+    pass_holds(books, block, side.id, side.sender, principal)
     pass_consents(books, key, side.id, side.row, principal)
     trade, own_bit = require_instruction(books, principal), key.bit_of(books, side.sender)
     if trade.is_open and has_own_accounts(books, key, side, link):
         for account, said in list(participants_of(books, side.id)):
             is_own = said.affirmed and key.bit_of(books, account) == own_bit
             if is_own and states_all_deliveries(link.agreed, account, link.legs):
-                trade = with_affirmation(books, place, principal, trade, account)
+                trade = with_affirmation(books, block, principal, trade, account)
     row = with_due(books, side.id, side.row, None, 0)
     row = replace(row, calendar=trade.calendar, pair=principal, is_principal=False)
     restate(books, side.id, row, row.counterparty, link.legs)
@@ -86,7 +86,7 @@ def link_side(
     by_terms = unlist_by_terms(books, terms, principal, *UNBOOKED)
     trade = replace(trade, links=trade.links + side.id)
     put_instruction(books, principal, trade)
-    add_charges(books, place, principal, link.new_charges)
+    add_charges(books, block, principal, link.new_charges)
     if by_terms:
         list_by_terms(books, key, principal, trade, by_terms.legs, is_reported=True)
     if key.reference:
@@ -97,7 +97,7 @@ def link_side(
         list_trade(books, named, principal, trade, listing[1].legs)
     for doubtful, _ in with_equal_terms(books, terms, AWAITING_REPORT + own_bit):
         if (other := books.row(InstructionRow, doubtful)) and other.conflict == principal:
-            schedule(books, place.time_ms, DueKind.PLACE_AGAIN, doubtful)
+            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, doubtful)
 
 
 def put_conflicting(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
@@ -118,18 +118,18 @@ def pass_consents(books: Books, key: TradeKey, identifier: bytes, side: Instruct
 
 
 def with_affirmation(
-    books: Books, place: BlockContext, identifier: bytes, trade: InstructionRow, account: bytes
+    books: Books, block: BlockContext, identifier: bytes, trade: InstructionRow, account: bytes
 ) -> InstructionRow:
     said = require_participant(books, identifier, account)
     if said.affirmed:
         return trade
     require_revocable(trade)
-    require_able_to_trade(books, place, identifier, trade)
+    require_able_to_trade(books, block, identifier, trade)
     books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=True))
     trade = replace(trade, affirmed=trade.affirmed + 1)
-    use_limits(books, identifier, trade, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
-    trade = with_agreed_attempt(books, place, identifier, trade)
-    note_agreement(books, place, identifier, trade, account)
+    use_limits(books, identifier, trade, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
+    trade = with_agreed_attempt(books, block, identifier, trade)
+    note_agreement(books, block, identifier, trade, account)
     return trade
 
 

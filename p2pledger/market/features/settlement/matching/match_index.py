@@ -147,7 +147,7 @@ def _groups(mine: Statement) -> tuple[bytes, bytes]:
 
 def take_counterpart(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     mine: Statement,
     sender: bytes = b"",
@@ -159,8 +159,8 @@ def take_counterpart(
     Otherwise schedule the rest of the search, if candidates may be left. Among equals, ``sender``'s is preferred, or
     with ``prefers_clients`` the one that states most accounts.
     """
-    best, is_unfinished, steps = None, False, _Steps(place.effort)
-    place.effort.is_unusual |= mine.tolerance.bit_length() > USUAL_TOLERANCE_BITS
+    best, is_unfinished, steps = None, False, _Steps(block.effort)
+    block.effort.is_unusual |= mine.tolerance.bit_length() > USUAL_TOLERANCE_BITS
     try:
         for group in _groups(mine):
             if best is None or not mine.reference:
@@ -174,7 +174,7 @@ def take_counterpart(
         remove(books, found, best[2])
         return found
     if is_unfinished:
-        continue_search(books, place, identifier, mine)
+        continue_search(books, block, identifier, mine)
     return None
 
 
@@ -196,11 +196,11 @@ def _most_specific(books: Books, mine: Statement, found: bytes, statement: State
     return found
 
 
-def continue_search(books: Books, place: BlockContext, identifier: bytes, mine: Statement) -> None:
+def continue_search(books: Books, block: BlockContext, identifier: bytes, mine: Statement) -> None:
     """Leave an instruction's search to a scheduled task."""
     parties = mine.parties_digest()
     if not any(books.rows(Search, Search.prefix(parties))):
-        schedule_search(books, place, parties)
+        schedule_search(books, block, parties)
     books.put(Search, Search.key(parties, identifier), Search(identifier))
 
 
@@ -212,8 +212,8 @@ def find_counterpart(books: Books, mine: Statement) -> bytes | None:
     return None
 
 
-def schedule_search(books: Books, place: BlockContext, parties: bytes) -> None:
-    schedule(books, place.time_ms + _PAGE_INTERVAL_MS, DueKind.REINDEX_UNMATCHED, parties)
+def schedule_search(books: Books, block: BlockContext, parties: bytes) -> None:
+    schedule(books, block.time_ms + _PAGE_INTERVAL_MS, DueKind.REINDEX_UNMATCHED, parties)
 
 
 def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | None, Search | None]:

@@ -110,18 +110,18 @@ def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, Instructi
 
 
 def find_own_side(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
 ) -> Side | None:
     """Return the counterparty's own instruction of a trade that it affirms, if it has one.
 
     Refuse with ``ambiguous_affirmation`` if that is in doubt.
     """
     if row.own_reference:
-        sides = dict(_bounded(place, match_index.waiting_counterparts(books, statement)))
+        sides = dict(_bounded(block, match_index.waiting_counterparts(books, statement)))
     else:
         sides = dict(match_index.similar_counterparts(books, statement))
     record = books.row(AffirmedSides, AffirmedSides.key(rival_group(statement, reverse=True)))
-    place.effort.is_unusual |= bool(sides or record)
+    block.effort.is_unusual |= bool(sides or record)
     near = [side for side in sides.items() if distance(statement, side[1]) is not None]
     equal = [side for side in near if set(differing_fields(statement, side[1])) <= {"reference"}]
     same = [side for side in near if statement.reference and side[1].reference == statement.reference]
@@ -136,20 +136,20 @@ def find_own_side(
     rivals, affirmed = [side[0] for side in near], affirmed_rivals(books, statement)
     if row.firms:  # Before rules version 8, affirmations were recorded by account.
         earlier = affirmed_rivals(books, statement_of(books, identifier, replace(row, firms=b"")))
-        place.effort.is_unusual |= bool(earlier)
+        block.effort.is_unusual |= bool(earlier)
         affirmed |= earlier
     legs = legs_of(books, identifier) if affirmed else []
     for key, other in affirmed.items():
-        if other and (other.legs_digest == row.legs_digest or has_terms(books, place, key, other, row, legs)):
+        if other and (other.legs_digest == row.legs_digest or has_terms(books, block, key, other, row, legs)):
             rivals.append(key)
     if row.own_reference:
         rivals += [*(key for key, other in sides.items() if _subject(other) == _subject(statement)), *affirmed]
     if rivals:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be your instruction {rivals[0].hex()[:16]}")
     # A retired rival cannot be compared. Only an instruction that has been due for as long can equal it.
-    for key in affirmed if place.has(Gate.PLACE_OF_TRADE) else ():
+    for key in affirmed if block.has(Gate.PLACE_OF_TRADE) else ():
         due_ms = require_calendar(books, row.calendar).time_ms(row.settle_day, 0)
-        is_old = due_ms + place.spec.parameters.retention_days * DAY_MS <= place.time_ms
+        is_old = due_ms + block.spec.parameters.retention_days * DAY_MS <= block.time_ms
         if is_old and books.row(InstructionRow, key) is None:
             raise Refused(Reason.RETIRED, f"it may repeat retired trade {key.hex()[:16]}")
     return None
@@ -165,27 +165,27 @@ def record_affirmed(books: Books, identifier: bytes, row: InstructionRow, statem
     books.put(AffirmedSides, key, AffirmedSides(max(record.until_ms, row.expires_ms), listed))
 
 
-def _bounded(place: BlockContext, sides: Iterable[Side]) -> Iterator[Side]:
+def _bounded(block: BlockContext, sides: Iterable[Side]) -> Iterator[Side]:
     steps = 0
     for side in islice(sides, MAX_COMPARED + 1):
         cost = 1 + (len(side[1].quantities) + len(side[1].amounts)) // LEGS_IN_BASE_COST
-        if (steps := steps + cost) > MAX_COMPARED or not place.effort.has_room(cost * SEARCH_STEP_WORK):
+        if (steps := steps + cost) > MAX_COMPARED or not block.effort.has_room(cost * SEARCH_STEP_WORK):
             raise Refused(Reason.AMBIGUOUS_AFFIRMATION, "too many of your instructions to compare")
-        place.effort.add(cost * SEARCH_STEP_WORK)
+        block.effort.add(cost * SEARCH_STEP_WORK)
         yield side
 
 
-def forget_affirmed(books: Books, place: BlockContext, reference: bytes) -> int:
+def forget_affirmed(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: forgets a group's affirmed instructions, once they have expired and no rival can be waiting."""
     if (record := books.row(AffirmedSides, AffirmedSides.key(reference))) is None:
         return 1
-    is_needed, legs = place.time_ms <= record.until_ms, 0
+    is_needed, legs = block.time_ms <= record.until_ms, 0
     for _, other in () if is_needed else match_index.waiting_between(books, reference):
         legs += len(other.quantities) + len(other.amounts)
         if is_needed := _subject(other) == reference[16:] or legs > MAX_COMPARED:
             break
     if is_needed:
-        schedule(books, max(record.until_ms + 1, place.time_ms + DAY_MS), DueKind.FORGET_AFFIRMED, reference)
+        schedule(books, max(record.until_ms + 1, block.time_ms + DAY_MS), DueKind.FORGET_AFFIRMED, reference)
     else:
         books.put(AffirmedSides, AffirmedSides.key(reference), None)
     return 1 + legs // LEGS_IN_BASE_COST

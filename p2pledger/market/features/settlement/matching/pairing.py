@@ -24,7 +24,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 
 
-def pair(books: Books, place: BlockContext, new: TradeRecord, waiting: TradeRecord, last: bytes = b"") -> None:
+def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeRecord, last: bytes = b"") -> None:
     """Match two instructions that agree. ``last`` has just entered or changed its terms, and answers for a delay."""
     is_head = is_seller(books, new.row, new.principal_legs)
     is_head &= not is_seller(books, waiting.row, waiting.principal_legs)
@@ -33,13 +33,13 @@ def pair(books: Books, place: BlockContext, new: TradeRecord, waiting: TradeReco
     numbers = corresponding_legs(legs_by_firm(head.row, head.legs), legs_by_firm(tail.row, tail.legs), tolerance)
     head_row, tail_row = _exchange_accounts(books, head, tail, numbers)
     for record, row in ((head, head_row), (tail, tail_row)):
-        require_able_to_trade(books, place, record.id, row)
+        require_able_to_trade(books, block, record.id, row)
     if added := tuple(leg for at, leg in enumerate(tail.legs) if at not in numbers.values()):
-        place.effort.is_unusual = True
+        block.effort.is_unusual = True
         if not all(require_participant(books, tail.id, each.giver).affirmed for each in added):
             raise Refused(Reason.NOT_MATCHED, "a charge's payer has not affirmed")
         head_row = replace(head_row, added_charges=added)
-    merge_pair(books, place, head.id, head_row, tail.id, tail_row, last or _late_sender(books, new.row, waiting.row))
+    merge_pair(books, block, head.id, head_row, tail.id, tail_row, last or _late_sender(books, new.row, waiting.row))
 
 
 def _exchange_accounts(

@@ -68,7 +68,7 @@ _OBSTACLES: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED, Reason.BAD_NETTING)
 
 
 def place_instruction(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b"", *, is_new: bool = True
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b"", *, is_new: bool = True
 ) -> None:
     """Place a complete bilateral instruction that no index lists. ``last`` is as in ``pair``.
 
@@ -77,12 +77,12 @@ def place_instruction(
     row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
     side = record_of(books, identifier, with_clients(books, identifier, row))
     if is_new:
-        require_permitted_charges(books, place, row.by, side.legs, side.charges)
-    place.effort.is_unusual |= has_unusual_rows(books, side.row)
+        require_permitted_charges(books, block, row.by, side.legs, side.charges)
+    block.effort.is_unusual |= has_unusual_rows(books, side.row)
     key = subject_of(books, identifier, row) if row.is_side else None
-    if key and waits_for_registration(books, place, side, key):
+    if key and waits_for_registration(books, block, side, key):
         return
-    if key and _follow_decision(books, place, key, side, decide_side(books, place, side, key), is_new=is_new):
+    if key and _follow_decision(books, block, key, side, decide_side(books, block, side, key), is_new=is_new):
         return
     other = b""
     if key and row.venue:
@@ -90,7 +90,7 @@ def place_instruction(
         if not key.reference:
             list_side_by_terms(books, key, identifier, side.row)
     else:
-        other = _match_or_wait(books, place, side, last)
+        other = _match_or_wait(books, block, side, last)
     # One half of a pair stands for both.
     if key and key.reference and not (other and books.row(KeyedInstruction, key.row_key(SIDE, other))):
         list_side(books, key, identifier)
@@ -111,22 +111,22 @@ def is_being_rekeyed(books: Books, key: TradeKey) -> bool:
     return any(any(books.rows(Rekeying, Rekeying.prefix(holder_of(books, firm)))) for firm in key.firms)
 
 
-def waits_for_registration(books: Books, place: BlockContext, record: TradeRecord, key: TradeKey) -> bool:
+def waits_for_registration(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> bool:
     """Let an instruction wait while its firms' trades get new keys (``rekeying.py``). Return whether it does."""
     if not is_being_rekeyed(books, key):
         return False
-    place.effort.is_unusual = True
+    block.effort.is_unusual = True
     put_instruction(books, record.id, replace(record.row, reason=IsoReason.NARR, rule=BEING_REGISTERED))
-    schedule(books, place.time_ms + 1, DueKind.PLACE_AGAIN, record.id)
+    schedule(books, block.time_ms + 1, DueKind.PLACE_AGAIN, record.id)
     return True
 
 
-def retry_later(books: Books, place: BlockContext, record: TradeRecord) -> None:
+def retry_later(books: Books, block: BlockContext, record: TradeRecord) -> None:
     """Have an instruction placed again: the longer it has waited, the later, but in time for each day's settlement.
 
     The time is a multiple of the period, so that repeated requests give one task.
     """
-    now_ms, calendar = place.time_ms, require_calendar(books, record.row.calendar)
+    now_ms, calendar = block.time_ms, require_calendar(books, record.row.calendar)
     age_ms, day = now_ms - record.row.entry.time_ms, calendar.day_of(now_ms)
     period_ms = max((each for each in _RETRY_PERIODS_MS if each <= age_ms), default=_RETRY_PERIODS_MS[0])
     last_chances = (each - _RETRY_LEAD_MS for each in (calendar.settlement_ms(day), calendar.cut_off_ms(day)))
@@ -135,7 +135,7 @@ def retry_later(books: Books, place: BlockContext, record: TradeRecord) -> None:
 
 
 def _follow_decision(
-    books: Books, place: BlockContext, key: TradeKey, side: TradeRecord, decision: Decision, *, is_new: bool
+    books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, decision: Decision, *, is_new: bool
 ) -> bool:
     """Link a side or write it as conflicting. Return False if it is new."""
     if decision.answer is Answer.NEW:
@@ -148,9 +148,9 @@ def _follow_decision(
         if decision.answer is Answer.REPEAT:
             raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
         if decision.link:
-            link_side(books, place, key, side, decision.trade, decision.link)
+            link_side(books, block, key, side, decision.trade, decision.link)
             return True
-        pass_holds(books, place, side.id, side.sender, decision.trade, is_conflicting=True)
+        pass_holds(books, block, side.id, side.sender, decision.trade, is_conflicting=True)
     except Refused as refusal:
         if is_new and refusal.reason is not Reason.OVER_LIMIT:
             raise
@@ -158,9 +158,9 @@ def _follow_decision(
         books.roll_back_to(mark)
         row = replace(row, rule=LINK_REFUSED)
         with suppress(Refused):
-            pass_holds(books, place, side.id, side.sender, decision.trade, is_conflicting=True)
+            pass_holds(books, block, side.id, side.sender, decision.trade, is_conflicting=True)
         if refusal.reason is Reason.OVER_LIMIT:
-            retry_later(books, place, side)
+            retry_later(books, block, side)
     put_conflicting(books, key, side.id, row, decision.trade)
     return True
 
@@ -170,68 +170,68 @@ def _put_in_doubt(books: Books, key: TradeKey, side: TradeRecord, trade: bytes) 
     list_side_by_terms(books, key, side.id, side.row)
 
 
-def _match_or_wait(books: Books, place: BlockContext, side: TradeRecord, last: bytes) -> bytes:
+def _match_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: bytes) -> bytes:
     """Match an instruction and return its counterpart, or let it wait for one."""
     statement, row = statement_of(books, side.id, side.row, with_accounts=True), side.row
-    if other := _take_counterpart(books, place, side, statement):
-        place.effort.is_unusual |= has_unusual_rows(books, other.row)
+    if other := _take_counterpart(books, block, side, statement):
+        block.effort.is_unusual |= has_unusual_rows(books, other.row)
         mark = books.savepoint()
         try:
-            pair(books, place, side, other, last)
+            pair(books, block, side, other, last)
         except Refused as refusal:
             if not row.is_side or refusal.reason not in _OBSTACLES:
                 raise
             books.roll_back_to(mark)
-            place.effort.is_unusual = True
+            block.effort.is_unusual = True
             match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
             row = replace(row, rule=truncate_rule_name(MATCH_REFUSED + refusal.rule))
             put_instruction(books, other.id, replace(other.row, rule=row.rule))
-            retry_later(books, place, side)
+            retry_later(books, block, side)
         else:
             return other.id
     match_index.add(books, side.id, statement)
-    wait_for_counterpart(books, place, side.id, row, match_index.nearest(books, statement, ends_at_large=True))
+    wait_for_counterpart(books, block, side.id, row, match_index.nearest(books, statement, ends_at_large=True))
     return b""
 
 
-def _take_counterpart(books: Books, place: BlockContext, side: TradeRecord, statement: Statement) -> TradeRecord | None:
+def _take_counterpart(books: Books, block: BlockContext, side: TradeRecord, statement: Statement) -> TradeRecord | None:
     """Take a matching instruction from the index. Those that cannot match are set aside, as they would hide others."""
     for _ in range(MAX_BARRED):
-        found = match_index.take_counterpart(books, place, side.id, statement, prefers_clients=bool(side.row.firms))
+        found = match_index.take_counterpart(books, block, side.id, statement, prefers_clients=bool(side.row.firms))
         if found is None:
             return None
         other = record_of(books, found, require_instruction(books, found))
         try:
-            require_able_to_trade(books, place, other.id, other.row)
+            require_able_to_trade(books, block, other.id, other.row)
         except Refused:
-            reject(books, place, other.id, other.row, b"")
+            reject(books, block, other.id, other.row, b"")
         else:
             key = subject_of(books, other.id, other.row) if other.row.is_side else None
-            if key is None or not (trade := doubted_trade(books, place, other, key)):
+            if key is None or not (trade := doubted_trade(books, block, other, key)):
                 return other
             _put_in_doubt(books, key, other, trade)
-        place.effort.is_unusual = True
-    match_index.continue_search(books, place, side.id, statement)
+        block.effort.is_unusual = True
+    match_index.continue_search(books, block, side.id, statement)
     return None
 
 
-def withdraw(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def withdraw(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Take an unmatched instruction out of all indexes and conflicts, to place it again. Return its row, unwritten."""
     if row.counterparty:
         stop_waiting(books, identifier, row)
     unlist(books, identifier, row)
-    take_back_holds(books, place, identifier, row.conflict)
+    take_back_holds(books, block, identifier, row.conflict)
     return replace(row, conflict=b"", rule="")
 
 
-def offer_trade(books: Books, place: BlockContext, identifier: bytes, trade: bytes) -> None:
+def offer_trade(books: Books, block: BlockContext, identifier: bytes, trade: bytes) -> None:
     """Offer a new trade to a waiting, conflicting or rejected side. It stays as it is unless it states that trade."""
     row = books.row(InstructionRow, identifier)
     if row is None or not (row.is_unmatched or can_be_resent(books, identifier, row)):
         return
     if (key := subject_of(books, identifier, row)) is None:
         return
-    decision = decide_side(books, place, record_of(books, identifier, row), key, trade)
+    decision = decide_side(books, block, record_of(books, identifier, row), key, trade)
     if decision.answer is not Answer.NEW and not decision.is_in_doubt:
-        row = withdraw(books, place, identifier, row if row.is_unmatched else reopen(books, place, identifier, row))
-        _follow_decision(books, place, key, record_of(books, identifier, row), decision, is_new=False)
+        row = withdraw(books, block, identifier, row if row.is_unmatched else reopen(books, block, identifier, row))
+        _follow_decision(books, block, key, record_of(books, identifier, row), decision, is_new=False)

@@ -54,25 +54,25 @@ _FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)
 _ALL: Final = bytes(32)
 
 
-def begin_matching_upgrade(books: Books, place: BlockContext) -> bool:
+def begin_matching_upgrade(books: Books, block: BlockContext) -> bool:
     """Begin the pass if earlier rules may have left instructions or rules for fails. Return whether it did."""
     has_no_past = books.is_empty(Table.INSTRUCTIONS) and books.is_empty(Table.RULES) and books.is_empty(Table.FAILS)
-    if not place.has(Gate.FIRMS_MATCH) or has_no_past or books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
+    if not block.has(Gate.FIRMS_MATCH) or has_no_past or books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
         return False
     if books.is_empty(Table.INSTRUCTIONS) and not horizon_day(books) and not has_unwatched_rules(books):
         return False
-    day = place.time_ms // DAY_MS + 2  # A market's date can be ahead of UTC.
-    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(day, place.height, place.time_ms))
+    day = block.time_ms // DAY_MS + 2  # A market's date can be ahead of UTC.
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(day, block.height, block.time_ms))
     _continue(books, _ALL, Rekeying(is_in_matching=True), 0)
     return True
 
 
-def begin_terms_upgrade(books: Books, place: BlockContext) -> bool:
+def begin_terms_upgrade(books: Books, block: BlockContext) -> bool:
     """Begin the pass again in the first block of rules version 9. Return whether it did."""
-    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) if place.has(Gate.PLACE_OF_TRADE) else None
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) if block.has(Gate.PLACE_OF_TRADE) else None
     if upgrade is None or upgrade.terms_height:
         return False
-    books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, terms_height=place.height))
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, terms_height=block.height))
     _continue(books, _ALL, Rekeying(is_in_matching=True), 0)
     return True
 
@@ -82,70 +82,70 @@ def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) 
     schedule(books, time_ms, DueKind.REKEY_INSTRUCTIONS, reference)
 
 
-def rekey_instructions(books: Books, place: BlockContext, reference: bytes) -> int:
+def rekey_instructions(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: takes the next step of a pass.
 
     Each instruction costs 1, or its legs if it is placed again. Searches cost their work.
     """
-    place = _with_own_meter(place)
-    cost = _take_step(books, place, reference)
-    return cost + place.effort.work // SCHEDULED_TASK_WORK
+    block = _with_own_meter(block)
+    cost = _take_step(books, block, reference)
+    return cost + block.effort.work // SCHEDULED_TASK_WORK
 
 
-def place_again(books: Books, place: BlockContext, reference: bytes) -> int:
+def place_again(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: places an instruction that could not proceed. The cost is its legs and the work of searches."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
         return 1
-    place = _with_own_meter(place)
-    refusal = _place_waiting(books, place, reference, row)
+    block = _with_own_meter(block)
+    refusal = _place_waiting(books, block, reference, row)
     if refusal and refusal.reason in _FINAL and row.origin is Origin.VENUE and not row.conflict:
-        terminate(books, place, reference, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)
+        terminate(books, block, reference, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)
     elif refusal:
-        retry_later(books, place, record_of(books, reference, row))
-    return row.leg_count + place.effort.work // SCHEDULED_TASK_WORK
+        retry_later(books, block, record_of(books, reference, row))
+    return row.leg_count + block.effort.work // SCHEDULED_TASK_WORK
 
 
-def _with_own_meter(place: BlockContext) -> BlockContext:
-    place = replace(place, effort=WorkMeter())
-    place.effort.begin(U64_MAX, is_simple=False)  # A page ends early instead of a refusal.
-    return place
+def _with_own_meter(block: BlockContext) -> BlockContext:
+    block = replace(block, effort=WorkMeter())
+    block.effort.begin(U64_MAX, is_simple=False)  # A page ends early instead of a refusal.
+    return block
 
 
-def _place_waiting(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+def _place_waiting(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
     """Place an unmatched instruction again. If that is refused, it waits as before, and the refusal is returned."""
     mark = books.savepoint()
     try:
-        if not place.has(Gate.PLACE_OF_TRADE):
+        if not block.has(Gate.PLACE_OF_TRADE):
             stop_waiting(books, identifier, row)
-            legacy_placing.place_instruction(books, place, identifier, row, was_waiting=True)
+            legacy_placing.place_instruction(books, block, identifier, row, was_waiting=True)
         elif row.origin is Origin.VENUE:
-            require_able_to_trade(books, place, identifier, row)
-            place_report(books, place, identifier, row)
+            require_able_to_trade(books, block, identifier, row)
+            place_report(books, block, identifier, row)
         else:
-            row = withdraw(books, place, identifier, row)
+            row = withdraw(books, block, identifier, row)
             write_labels(books, identifier, row)
-            place_instruction(books, place, identifier, row, is_new=False)
+            place_instruction(books, block, identifier, row, is_new=False)
     except Refused as refusal:
         books.roll_back_to(mark)
         return Refused(refusal.reason, refusal.rule)
     return None
 
 
-def _take_step(books: Books, place: BlockContext, reference: bytes) -> int:
+def _take_step(books: Books, block: BlockContext, reference: bytes) -> int:
     position = books.row(Rekeying, rekeying_key(books, reference)) or Rekeying()
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
-    before_height = max(upgrade.height, upgrade.terms_height) if reference == _ALL else place.height
+    before_height = max(upgrade.height, upgrade.terms_height) if reference == _ALL else block.height
     if reference == _ALL and position.is_in_matching:
         key = next((key for key, _ in books.rows(Statement, after=position.after or None)), b"")
         _continue(books, reference, Rekeying(key, is_in_matching=bool(key)), 0)
-        return _rekey(books, place, key[32:], before_height, only_lists=False) if key else 1
+        return _rekey(books, block, key[32:], before_height, only_lists=False) if key else 1
     only_lists = reference != _ALL and not position.is_in_matching
     cost = 1
     for count, identifier in enumerate(_next_page(books, reference, position.after), 1):
-        cost += _rekey(books, place, identifier, before_height, only_lists=only_lists)
-        if count == PAGE_ROWS or place.effort.work >= MAX_EFFORT:
-            _continue(books, reference, replace(position, after=identifier), place.time_ms + 1)
+        cost += _rekey(books, block, identifier, before_height, only_lists=only_lists)
+        if count == PAGE_ROWS or block.effort.work >= MAX_EFFORT:
+            _continue(books, reference, replace(position, after=identifier), block.time_ms + 1)
             return cost
     if only_lists:
         _continue(books, reference, Rekeying(is_in_matching=True), 0)
@@ -166,25 +166,25 @@ def _next_page(books: Books, account: bytes, after: bytes) -> list[bytes]:
     return list(islice(keys, PAGE_ROWS))
 
 
-def _rekey(books: Books, place: BlockContext, identifier: bytes, before_height: int, *, only_lists: bool) -> int:
+def _rekey(books: Books, block: BlockContext, identifier: bytes, before_height: int, *, only_lists: bool) -> int:
     """Place or list an instruction that entered before a height. Return the cost."""
     row = require_instruction(books, identifier)
     if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
         return 1
     if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
-        _place_waiting(books, place, identifier, row)
+        _place_waiting(books, block, identifier, row)
         return row.leg_count
     if not is_live(books, identifier, row):
         return 1
     if key := key_of(books, identifier, row):
         list_existing_trade(books, key, identifier, row)
-    if place.has(Gate.PLACE_OF_TRADE) and (subject := subject_of(books, identifier, row)):
+    if block.has(Gate.PLACE_OF_TRADE) and (subject := subject_of(books, identifier, row)):
         listing = find_listing(books, subject, identifier)
         list_by_terms(books, subject, identifier, row, listing[1].legs if listing else ())
-        for side in sides_awaiting(books, place, record_of(books, identifier, row), subject):
-            offer_trade(books, place, side, identifier)
-    offer = offer_trade if place.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_again
-    for side in sides_with(books, place, key, SIDE) if key and only_lists else ():  # They may name only the firm.
+        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject):
+            offer_trade(books, block, side, identifier)
+    offer = offer_trade if block.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_again
+    for side in sides_with(books, block, key, SIDE) if key and only_lists else ():  # They may name only the firm.
         if books.row(InstructionRow, side):
-            offer(books, place, side, identifier)
+            offer(books, block, side, identifier)
     return 1

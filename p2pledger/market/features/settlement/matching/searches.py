@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.reasons import Reason
 
 
-def continue_searches(books: Books, place: BlockContext, parties: bytes) -> int:
+def continue_searches(books: Books, block: BlockContext, parties: bytes) -> int:
     """Run one step of two parties' first unfinished search. The cost is the legs, plus an eighth of a page."""
     first = next(books.rows(Search, Search.prefix(parties)), None)
     if first is None:
@@ -31,21 +31,21 @@ def continue_searches(books: Books, place: BlockContext, parties: bytes) -> int:
     identifier, row = search.instruction, books.row(InstructionRow, search.instruction)
     rest, cost = None, 1
     if row is not None and row.is_open and row.matched is Matched.UNMATCHED and not row.conflict:
-        statement = statement_of(books, identifier, row, with_accounts=place.has(Gate.PLACE_OF_TRADE))
+        statement = statement_of(books, identifier, row, with_accounts=block.has(Gate.PLACE_OF_TRADE))
         cost = row.leg_count + MOST_COUNTERPARTS // 8
         found, rest = match_index.next_page(books, statement, search)
-        if found is not None and try_to_join(books, place, identifier, row, lambda: found[0][32:]):
+        if found is not None and try_to_join(books, block, identifier, row, lambda: found[0][32:]):
             match_index.remove(books, found[0][32:], found[1])
             match_index.remove(books, identifier, statement)
             rest = None
     books.put(Search, key, rest)
     if any(books.rows(Search, Search.prefix(parties))):
-        match_index.schedule_search(books, place, parties)
+        match_index.schedule_search(books, block, parties)
     return cost
 
 
 def try_to_join(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
 ) -> bool:
     """Match a waiting instruction with the counterpart that ``find`` returns, unless a rule forbids it now.
 
@@ -54,33 +54,33 @@ def try_to_join(
     mark = books.savepoint()
     try:
         require_unexpelled(books, [row.by, row.counterparty])
-        if names_defaulter(books, place, identifier, row) or (found := find()) is None:
+        if names_defaulter(books, block, identifier, row) or (found := find()) is None:
             return False
-        join_waiting(books, place, identifier, row, found)
+        join_waiting(books, block, identifier, row, found)
     except Refused:
         books.roll_back_to(mark)
         return False
     return True
 
 
-def join_waiting(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+def join_waiting(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
     """Match two instructions that have both been waiting."""
-    if not place.has(Gate.PLACE_OF_TRADE):
-        join(books, place, identifier, row, other)
+    if not block.has(Gate.PLACE_OF_TRADE):
+        join(books, block, identifier, row, other)
         return
     records = record_of(books, identifier, row), record_of(books, other, require_instruction(books, other))
     for record in records:
-        require_no_doubt(books, place, record)
-    pair(books, place, *records)
+        require_no_doubt(books, block, record)
+    pair(books, block, *records)
 
 
-def require_no_doubt(books: Books, place: BlockContext, side: TradeRecord) -> None:
+def require_no_doubt(books: Books, block: BlockContext, side: TradeRecord) -> None:
     """Refuse to match a waiting side that is, or may be, a booking of a venue's trade."""
     if side.row.venue:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, "it waits for its venue's report")
     if (key := subject_of(books, side.id, side.row) if side.row.is_side else None) is None:
         return
-    if trade := doubted_trade(books, place, side, key):
+    if trade := doubted_trade(books, block, side, key):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be trade {trade.hex()[:16]}")
     if side.row.rule == BEING_REGISTERED or is_being_rekeyed(books, key):
         raise Refused(Reason.NOT_PERMITTED, "accounts are being registered; send it again")

@@ -222,12 +222,12 @@ def _put_listing(books: Books, key: TradeKey, row_key: bytes, legs: Sequence[Leg
             books.put(KeyedAccount, KeyedAccount.key(firm), KeyedAccount())
 
 
-def charge(place: BlockContext, work: int) -> None:
+def charge(block: BlockContext, work: int) -> None:
     """Charge for reading listed instructions, which the core leaves to Python."""
-    place.effort.is_unusual = True
-    if not place.effort.has_room(work):
+    block.effort.is_unusual = True
+    if not block.effort.has_room(work):
         raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
-    place.effort.add(work)
+    block.effort.add(work)
 
 
 def find_listing(books: Books, key: TradeKey, identifier: bytes) -> tuple[bytes, KeyedInstruction] | None:

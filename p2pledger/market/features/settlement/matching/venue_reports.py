@@ -86,38 +86,38 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 
 def place_report(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool = False
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool = False
 ) -> None:
     """Place a venue's complete instruction. With ``is_separate``, a firm has said that it repeats no other trade."""
     report = record_of(books, identifier, row)
     if (key := subject_of(books, identifier, row)) is None:
-        accept_report(books, place, identifier, row)
+        accept_report(books, block, identifier, row)
         return
-    if waits_for_registration(books, place, report, key):
+    if waits_for_registration(books, block, report, key):
         return
-    named = sides_with(books, place, key, SIDE) if key.reference else []
-    sides = [*named, *sides_awaiting(books, place, report, key)]
-    decision = decide_report(books, place, report, key, sides)
+    named = sides_with(books, block, key, SIDE) if key.reference else []
+    sides = [*named, *sides_awaiting(books, block, report, key)]
+    decision = decide_report(books, block, report, key, sides)
     trade = load_trade(books, decision.trade) if decision.trade else None
     if decision.answer is Answer.REPEAT or len(named) == MAX_CANDIDATES:  # A pair may be among the others.
-        _reject(books, place, report, REPEATS_TRADE if decision.trade else TOO_MANY_SIDES)
+        _reject(books, block, report, REPEATS_TRADE if decision.trade else TOO_MANY_SIDES)
     elif decision.answer is Answer.COUNTERPART and trade:
-        if not _takes_over(books, place, key, report, trade):
-            _link_report(books, place, key, report, trade)
+        if not _takes_over(books, block, key, report, trade):
+            _link_report(books, block, key, report, trade)
     elif decision.answer is Answer.CONFLICT and not is_separate:
-        _hold_back(books, place, key, report, decision.trade)
+        _hold_back(books, block, key, report, decision.trade)
     else:
-        _make_trade(books, place, report)
+        _make_trade(books, block, report)
         for side in sides:
-            offer_trade(books, place, side, identifier)
+            offer_trade(books, block, side, identifier)
 
 
-def _make_trade(books: Books, place: BlockContext, report: TradeRecord) -> None:
-    row = with_missed_transformations(books, place, report.id, _without_doubt(books, report))
-    accept_report(books, place, report.id, row)
+def _make_trade(books: Books, block: BlockContext, report: TradeRecord) -> None:
+    row = with_missed_transformations(books, block, report.id, _without_doubt(books, report))
+    accept_report(books, block, report.id, row)
 
 
-def _takes_over(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> bool:
+def _takes_over(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> bool:
     """Make a report the trade, and link the sides of the firms' pair to it.
 
     Return False, with nothing changed, if the pair has a history, if neither firm has authorised the venue, or if the
@@ -131,12 +131,12 @@ def _takes_over(books: Books, place: BlockContext, key: TradeKey, report: TradeR
         forget_held_reports(books, trade.id)
         free_credit(books, trade.id, row)
         halves = [_detach(books, half) for half in (trade.id, row.pair)]
-        _make_trade(books, place, report)
+        _make_trade(books, block, report)
         if any(said.affirmed and key.bit_of(books, each) for each, said in participants_of(books, report.id)):
             # A half that states the other firm's charge links only after the other half has added it.
-            for half in [each for each in halves if not _links_half(books, place, key, each, report.id)]:
-                _links_half(books, place, key, half, report.id)
-        made = _with_affirmations(books, place, trade, report.id, legs_of(books, report.id))
+            for half in [each for each in halves if not _links_half(books, block, key, each, report.id)]:
+                _links_half(books, block, key, half, report.id)
+        made = _with_affirmations(books, block, trade, report.id, legs_of(books, report.id))
         if made.is_agreed and len(made.followers) == len(halves):
             put_instruction(books, report.id, made)
             for account in sorted({end for leg in trade.legs for end in (leg.giver, leg.taker)}):
@@ -168,32 +168,32 @@ def _detach(books: Books, half: bytes) -> TradeRecord:
     return record_of(books, half, row)
 
 
-def _links_half(books: Books, place: BlockContext, key: TradeKey, half: TradeRecord, report: TradeId) -> bool:
+def _links_half(books: Books, block: BlockContext, key: TradeKey, half: TradeRecord, report: TradeId) -> bool:
     """Link a detached half to a report if it states that, and keep the digest of what its firm first sent."""
-    if (link := decide_side(books, place, half, key, report).link) is None:
+    if (link := decide_side(books, block, half, key, report).link) is None:
         return False
-    link_side(books, place, key, half, report, link)
+    link_side(books, block, key, half, report, link)
     if first := half.row.stated_digest:
         row = require_instruction(books, half.id)
         books.put(InstructionRow, half.id, replace(row, stated_digest=b"" if first == row.legs_digest else first))
     return True
 
 
-def accept_report(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def accept_report(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Make a venue's instruction a trade.
 
     Standing authorities do not count if it moves only money. Depositories enable and disable venues only for
     securities, so a venue that was disabled for every security could otherwise still take all of an account's money.
     """
     if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
-        place.effort.is_unusual = True
+        block.effort.is_unusual = True
         row = without_authority(books, identifier, row)
     else:
-        row = use_commitments(books, place, identifier, row)
+        row = use_commitments(books, block, identifier, row)
     if row.affirmed < row.participants and row.due_kind == DueKind.UNMATCHED_TIMEOUT:
-        place.effort.is_unusual = True  # Matching replaces its task, so the timeout needs a second one.
-        schedule(books, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS, DueKind.UNAFFIRMED_TIMEOUT, identifier)
-    match_instruction(books, place, identifier, row)
+        block.effort.is_unusual = True  # Matching replaces its task, so the timeout needs a second one.
+        schedule(books, block.time_ms + MAX_UNMATCHED_DAYS * DAY_MS, DueKind.UNAFFIRMED_TIMEOUT, identifier)
+    match_instruction(books, block, identifier, row)
 
 
 def without_authority(
@@ -207,18 +207,18 @@ def without_authority(
     return row
 
 
-def _reject(books: Books, place: BlockContext, report: TradeRecord, rule: str) -> None:
-    terminate(books, place, report.id, replace(report.row, conflict=b""), Processing.REJECTED, IsoReason.NARR, rule)
+def _reject(books: Books, block: BlockContext, report: TradeRecord, rule: str) -> None:
+    terminate(books, block, report.id, replace(report.row, conflict=b""), Processing.REJECTED, IsoReason.NARR, rule)
 
 
-def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
+def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
     """Let a report wait in doubt. The firms' trade stays in the state meanwhile, and holds back no equal report."""
-    place.effort.is_unusual = True
+    block.effort.is_unusual = True
     if books.row(InstructionRow, trade):
         listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
         books.put(HeldReport, HeldReport.key(trade, report.id), HeldReport(listing is not None))
     put_instruction(books, report.id, replace(report.row, conflict=trade, reason=IsoReason.NMAT, rule=IN_DOUBT))
-    retry_later(books, place, report)
+    retry_later(books, block, report)
 
 
 def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
@@ -229,30 +229,30 @@ def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
     return replace(report.row, conflict=b"", cancels=0)
 
 
-def _link_report(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> None:
+def _link_report(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> None:
     """Make a report follow the firms' trade. It is rejected if the venue may not take one of its further charges."""
-    present = whole_legs(books, place, key, trade)
+    present = whole_legs(books, block, key, trade)
     charges = lacking_charges(books, report, present)
-    if rule := _bar_to_charges(books, place, report, present, charges):
-        _reject(books, place, report, rule)
+    if rule := _bar_to_charges(books, block, report, present, charges):
+        _reject(books, block, report, rule)
         return
     listing = unlist_by_terms(books, terms_key(books, key, report.row, report.legs), trade.id, UNREPORTED)
     agreed = first_legs(books, trade, listing)
     unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
-    affirmed = _with_affirmations(books, place, report, trade.id, agreed)
+    affirmed = _with_affirmations(books, block, report, trade.id, agreed)
     row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
     books.put(InstructionRow, report.id, replace(row, pair=trade.id, is_principal=False))
     put_instruction(books, trade.id, replace(affirmed, venue=report.sender, links=trade.row.links + report.id))
-    add_charges(books, place, trade.id, charges)
+    add_charges(books, block, trade.id, charges)
     for identifier in allocations_of(books, trade.id):
         put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=report.sender))
         piece = record_of(books, identifier, require_instruction(books, identifier))
-        for side in sides_awaiting(books, place, piece, key):
-            offer_trade(books, place, side, identifier)
+        for side in sides_awaiting(books, block, piece, key):
+            offer_trade(books, block, side, identifier)
 
 
 def _with_affirmations(
-    books: Books, place: BlockContext, source: TradeRecord, trade: bytes, agreed: Sequence[LegRow]
+    books: Books, block: BlockContext, source: TradeRecord, trade: bytes, agreed: Sequence[LegRow]
 ) -> InstructionRow:
     """Affirm an open trade for each account that has agreed in ``source`` to deliver and receive the same.
 
@@ -264,26 +264,26 @@ def _with_affirmations(
         receipts = Counter(leg for leg in principal_legs(stated) if leg.taker == account)
         if said.affirmed and states_all_deliveries(wanted, account, stated) and receipts <= Counter(wanted):
             if books.row(AffirmationRow, affirmation_key(trade, account)):
-                row = with_affirmation(books, place, trade, row, account)
+                row = with_affirmation(books, block, trade, row, account)
     return row
 
 
 def _bar_to_charges(
-    books: Books, place: BlockContext, report: TradeRecord, present: Sequence[LegRow], charges: Sequence[LegRow]
+    books: Books, block: BlockContext, report: TradeRecord, present: Sequence[LegRow], charges: Sequence[LegRow]
 ) -> str:
     """Return why a venue may not add these charges to the ``present`` legs of the firms' trade; empty if it may."""
     agreeing = {account for account, said in participants_of(books, report.id) if said.affirmed}
     if any(each.giver not in agreeing for each in charges):
         return "its trade has matched, and a payer has not authorised the venue"
     try:
-        require_permitted_charges(books, place, report.sender, report.legs, charges)
-        require_room_for_charges(books, place, report.id, report.row, present, charges)
+        require_permitted_charges(books, block, report.sender, report.legs, charges)
+        require_room_for_charges(books, block, report.id, report.row, present, charges)
     except Refused as refusal:
         return refusal.rule
     return ""
 
 
-def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
+def cancel_in_doubt(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
     """Record that a firm takes a report in doubt for its own trade. Once both do, the report is linked to that."""
     key, said = subject_of(books, identifier, row), dict(participants_of(books, identifier))
     if key is None or not key.bit_of(books, account):
@@ -296,14 +296,14 @@ def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: I
     if asked - {key.bit_of(books, each) for each in said if said[each].cancels}:
         put_instruction(books, identifier, row)
     elif trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade:
-        _link_report(books, place, key, report, trade)
+        _link_report(books, block, key, report, trade)
     elif trade is None and report.charges:  # The report came after the trade had retired.
-        _reject(books, place, report, "its trade has retired, and may have paid its charges")
+        _reject(books, block, report, "its trade has retired, and may have paid its charges")
     else:
-        terminate(books, place, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
+        terminate(books, block, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
 
 
-def place_allocations(books: Books, place: BlockContext, block: bytes, allocations: Sequence[bytes]) -> None:
+def place_allocations(books: Books, block: BlockContext, block_trade: bytes, allocations: Sequence[bytes]) -> None:
     """List a block's allocations as trades that neither firm has booked, and offer them to the sides that name them.
 
     If the firms have matched an allocation already, their trade takes its place.
@@ -313,24 +313,24 @@ def place_allocations(books: Books, place: BlockContext, block: bytes, allocatio
         piece = record_of(books, identifier, require_instruction(books, identifier))
         if (key := subject_of(books, identifier, piece.row)) is None:
             continue
-        named = [each for each in sides_with(books, place, key, SIDE) if not _replaces_allocation(books, key, each)]
-        decision = decide_report(books, place, piece, key, named)
+        named = [each for each in sides_with(books, block, key, SIDE) if not _replaces_allocation(books, key, each)]
+        decision = decide_report(books, block, piece, key, named)
         trade = load_trade(books, decision.trade) if decision.answer is Answer.COUNTERPART else None
         if trade:
-            add_charges(books, place, trade.id, lacking_charges(books, piece, whole_legs(books, place, key, trade)))
+            add_charges(books, block, trade.id, lacking_charges(books, piece, whole_legs(books, block, key, trade)))
             unlist(books, trade.id, trade.row)
             for side in (trade.id, *trade.row.followers):  # Only a report with its reference still finds it.
                 books.put(KeyedInstruction, key.row_key(SIDE, side), KeyedInstruction(replaces_allocation=True))
-            terminate(books, place, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, BOOKED_BY_FIRMS)
+            terminate(books, block, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, BOOKED_BY_FIRMS)
             replacements[identifier] = trade.id
             continue
         if decision.answer is not Answer.NEW and any(_has_matched(books, side) for side in named):
             raise Refused(Reason.BAD_PART, f"{key.reference} already names another trade")
         list_trade(books, key, identifier, piece.row)
         list_by_terms(books, key, identifier, piece.row, is_reported=True)
-        for side in (*named, *sides_awaiting(books, place, piece, key)):
-            offer_trade(books, place, side, identifier)
-    note_replacements(books, place, block, replacements)
+        for side in (*named, *sides_awaiting(books, block, piece, key)):
+            offer_trade(books, block, side, identifier)
+    note_replacements(books, block, block_trade, replacements)
 
 
 def _has_matched(books: Books, side: bytes) -> bool:

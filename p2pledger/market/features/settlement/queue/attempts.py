@@ -46,40 +46,40 @@ _STEPS_LENT: Final = 2
 """The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
 
 
-def settle_in_turn(settle: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
+def settle_in_turn(settle: Handler, books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: a first attempt or a review. The trade joins the queue instead, if it might overtake another."""
     row = books.row(InstructionRow, reference)
-    if not place.has(Gate.SETTLEMENT_QUEUE) or row is None or not row.is_open or is_netted(books, row.calendar):
-        return settle(books, place, reference)
-    if defer_in_flood(books, place, reference, row):
+    if not block.has(Gate.SETTLEMENT_QUEUE) or row is None or not row.is_open or is_netted(books, row.calendar):
+        return settle(books, block, reference)
+    if defer_in_flood(books, block, reference, row):
         return 1
-    if _joins_queue(books, place, reference, row):
+    if _joins_queue(books, block, reference, row):
         return row.leg_count
-    attempt = partial(_attempt, settle, books, place, reference, row.due_ms)
-    return _unless_overtaking(attempt, books, place, reference, row, row.due_ms)
+    attempt = partial(_attempt, settle, books, block, reference, row.due_ms)
+    return _unless_overtaking(attempt, books, block, reference, row, row.due_ms)
 
 
-def _joins_queue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _joins_queue(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     if row.is_locked or row.holds or not row.is_agreed:
         return False
-    contended = [each for each in deliveries_of(legs_of(books, identifier)) if is_contended(books, each, place.time_ms)]
+    contended = [each for each in deliveries_of(legs_of(books, identifier)) if is_contended(books, each, block.time_ms)]
     if not contended:
         return False
-    now_ms = as_of_cut_off(books, place, row.calendar, row.due_ms).as_of_ms
+    now_ms = as_of_cut_off(books, block, row.calendar, row.due_ms).as_of_ms
     if open_day(require_calendar(books, row.calendar), now_ms) is None:
         return False
-    _wait_in_place_of_task(books, place, identifier, row, contended, now_ms)
+    _wait_in_place_of_task(books, block, identifier, row, contended, now_ms)
     return True
 
 
 def _wait_in_place_of_task(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes], now_ms: int
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes], now_ms: int
 ) -> None:
     """List a trade whose own task is due in these holdings' queues, which are served next. Schedule its review."""
     calendar = require_calendar(books, row.calendar)
-    note_delay(books, place, row.calendar, row.due_ms)
+    note_delay(books, block, row.calendar, row.due_ms)
     clear_entries(books, identifier, now_ms)
-    wait_on(books, replace(place, time_ms=now_ms), identifier, row, dict.fromkeys(holdings, 0))
+    wait_on(books, replace(block, time_ms=now_ms), identifier, row, dict.fromkeys(holdings, 0))
     for holding in holdings:
         if (queue := queue_of(books, holding)) is not None:
             set_turn(books, holding, queue, row.due_ms, row.due_ms, _STEPS_LENT)
@@ -87,7 +87,7 @@ def _wait_in_place_of_task(
     books.put(InstructionRow, identifier, with_due(books, identifier, row, DueKind.RECYCLE, review_ms))
 
 
-def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
+def retry_queued(settle: Handler, books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: tries a trade whose turn has come, as if its own task were due. The cost is that task's."""
     if (queued := queued_trade(books, reference)) is None:
         return 1
@@ -95,7 +95,7 @@ def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: 
     row, due_ms = require_instruction(books, reference), queued.retry_ms + 1
     if row.due_kind == DueKind.CYCLE:
         return 1
-    legs, carried = legs_of(books, reference), as_of_cut_off(books, place, row.calendar, due_ms)
+    legs, carried = legs_of(books, reference), as_of_cut_off(books, block, row.calendar, due_ms)
     if not (row.is_locked or row.holds) and gives_way(books, carried, reference, row, deliveries_of(legs)):
         return row.leg_count
 
@@ -107,15 +107,15 @@ def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: 
             return cost
         unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
         books.put(InstructionRow, reference, replace(row, due_ms=due_ms))
-        return _attempt(settle, books, place, reference, due_ms)
+        return _attempt(settle, books, block, reference, due_ms)
 
-    return _unless_overtaking(attempt, books, place, reference, row, due_ms, is_retry=True)
+    return _unless_overtaking(attempt, books, block, reference, row, due_ms, is_retry=True)
 
 
 def _unless_overtaking(
     attempt: Callable[[], int],
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
     due_ms: int,
@@ -126,7 +126,7 @@ def _unless_overtaking(
     if not books.scan_stored(Table.FAILS, StoppedTotal.prefix(), None, 1):
         _set_recheck(books, identifier, 0)
         return attempt()
-    carried = as_of_cut_off(books, place, row.calendar, due_ms)
+    carried = as_of_cut_off(books, block, row.calendar, due_ms)
     before_ms, mark = recheck_before_ms(books, carried, identifier), books.savepoint()
     queued = queued_trade(books, identifier) or QueuedTrade()
     _set_recheck(books, identifier, 0)
@@ -136,9 +136,9 @@ def _unless_overtaking(
     if not (stopped or paused) or open_day(require_calendar(books, row.calendar), carried.as_of_ms) is None:
         return cost
     books.roll_back_to(mark)
-    now, holdings = replace(place, time_ms=carried.as_of_ms), [*stopped, *paused]
+    now, holdings = replace(block, time_ms=carried.as_of_ms), [*stopped, *paused]
     if not is_retry:
-        _wait_in_place_of_task(books, place, identifier, row, holdings, now.time_ms)
+        _wait_in_place_of_task(books, block, identifier, row, holdings, now.time_ms)
     if paused:
         clear_entries(books, identifier, max(paused.values()))
     if paused or is_retry:
@@ -152,9 +152,9 @@ def _set_recheck(books: Books, identifier: bytes, time_ms: int) -> None:
         books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, recheck_ms=time_ms))
 
 
-def _attempt(settle: Handler, books: Books, place: BlockContext, identifier: bytes, due_ms: int) -> int:
-    cost = settle(books, place, identifier)
-    cost += resolve_gridlock(books, place, identifier, due_ms)
+def _attempt(settle: Handler, books: Books, block: BlockContext, identifier: bytes, due_ms: int) -> int:
+    cost = settle(books, block, identifier)
+    cost += resolve_gridlock(books, block, identifier, due_ms)
     _wake_receivers(books, due_ms)
     return cost
 
@@ -167,19 +167,19 @@ def _wake_receivers(books: Books, due_ms: int) -> None:
 
 
 def _settle_between_cycles(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
 ) -> int:
     """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
     accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}
-    if not place.has(Gate.RECORDED_OBSTACLES):
-        if may_settle_gross(books, market, accounts) and (refusal := attempt_gross(books, place, identifier, row)):
-            list_between_cycles(books, place, identifier, row, refusal)
+    if not block.has(Gate.RECORDED_OBSTACLES):
+        if may_settle_gross(books, market, accounts) and (refusal := attempt_gross(books, block, identifier, row)):
+            list_between_cycles(books, block, identifier, row, refusal)
         return row.leg_count
-    is_open = open_day(require_calendar(books, row.calendar), place.as_of_ms) is not None
-    is_left_to_cycle = not is_open or row.due_ms <= place.time_ms or row.expires_ms < place.as_of_ms
+    is_open = open_day(require_calendar(books, row.calendar), block.as_of_ms) is not None
+    is_left_to_cycle = not is_open or row.due_ms <= block.time_ms or row.expires_ms < block.as_of_ms
     if is_left_to_cycle or has_defaulter(books, market, accounts):
         return row.leg_count
-    if (refusal := attempt_gross(books, place, identifier, row)) is None:
+    if (refusal := attempt_gross(books, block, identifier, row)) is None:
         return row.leg_count
     removal = removal_of(books, identifier)
-    return row.leg_count + fail_after_part(books, place, identifier, row, refusal, removal=removal)
+    return row.leg_count + fail_after_part(books, block, identifier, row, refusal, removal=removal)

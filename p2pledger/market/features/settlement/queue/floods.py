@@ -57,69 +57,69 @@ FLOOD_SLOT_MS: Final = 250
 """The attempts of a small flood share slots, since a block for each costs about as much as the attempt."""
 
 
-def defer_in_flood(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def defer_in_flood(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """In a flood, put off the first attempt of a trade that is short, held or not agreed. Return whether it was."""
-    if not _may_give_way(books, place, identifier, row):
+    if not _may_give_way(books, block, identifier, row):
         return False
     if not row.is_agreed:
         spread_ms = FLOOD_SPREAD_MS
     elif row.holds:
-        spread_ms = _count_for_firm(books, place, identifier, row.by)
+        spread_ms = _count_for_firm(books, block, identifier, row.by)
     elif (short := _short_leg(books, identifier, row)) is not None:
-        spread_ms = _count_for_firm(books, place, identifier, short.giver)
-        _list_under_holding(books, place, identifier, row, short)
+        spread_ms = _count_for_firm(books, block, identifier, short.giver)
+        _list_under_holding(books, block, identifier, row, short)
     else:
         return False
-    _reschedule(books, place, identifier, row, spread_ms)
+    _reschedule(books, block, identifier, row, spread_ms)
     return True
 
 
 def defer_refused(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, reason: Reason, unfunded_leg: int | None
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, reason: Reason, unfunded_leg: int | None
 ) -> bool:
     """In a flood, put off a first attempt that a rule has just refused. Return whether it was.
 
     ``unfunded_leg`` is the leg that further units may cure.
     """
-    if not place.has(Gate.SETTLEMENT_QUEUE) or not _may_give_way(books, place, identifier, row):
+    if not block.has(Gate.SETTLEMENT_QUEUE) or not _may_give_way(books, block, identifier, row):
         return False
-    is_open = open_day(require_calendar(books, row.calendar), place.time_ms) is not None
+    is_open = open_day(require_calendar(books, row.calendar), block.time_ms) is not None
     if not is_open or reason in (Reason.TOO_EARLY, Reason.LATE) or is_netted(books, row.calendar):
         return False
     if unfunded_leg is None:
-        spread_ms = _count_for_firm(books, place, identifier, row.by)
+        spread_ms = _count_for_firm(books, block, identifier, row.by)
     elif committed_to(books, identifier, row):
         return False
     else:
         legs = legs_of(books, identifier)
         leg = legs_to_fund(legs).get(unfunded_leg, legs[unfunded_leg])
-        spread_ms = _count_for_firm(books, place, identifier, leg.giver)
-        _list_under_holding(books, place, identifier, row, leg, is_frozen=reason is Reason.ORDER_STOPS)
-    wait_for_rule(books, place, identifier, row)
-    _reschedule(books, place, identifier, row, spread_ms)
+        spread_ms = _count_for_firm(books, block, identifier, leg.giver)
+        _list_under_holding(books, block, identifier, row, leg, is_frozen=reason is Reason.ORDER_STOPS)
+    wait_for_rule(books, block, identifier, row)
+    _reschedule(books, block, identifier, row, spread_ms)
     return True
 
 
-def _may_give_way(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    if row.due_kind != DueKind.SETTLE or row.is_locked or not _is_busy(books, place) or queued_trade(books, identifier):
+def _may_give_way(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    if row.due_kind != DueKind.SETTLE or row.is_locked or not _is_busy(books, block) or queued_trade(books, identifier):
         return False
     calendar = require_calendar(books, row.calendar)
-    return place.time_ms + 2 * FLOOD_SPREAD_MS <= calendar.cut_off_ms(calendar.day_of(row.due_ms))
+    return block.time_ms + 2 * FLOOD_SPREAD_MS <= calendar.cut_off_ms(calendar.day_of(row.due_ms))
 
 
-def _reschedule(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, spread_ms: int) -> None:
+def _reschedule(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, spread_ms: int) -> None:
     delay_ms = int.from_bytes(identifier[:2]) % max(1, spread_ms)
     if spread_ms < FLOOD_SPREAD_MS:
         delay_ms -= delay_ms % FLOOD_SLOT_MS
-    due_ms = place.time_ms + 1 + delay_ms
+    due_ms = block.time_ms + 1 + delay_ms
     books.put(InstructionRow, identifier, with_due(books, identifier, row, DueKind.RECYCLE, due_ms))
 
 
-def _is_busy(books: Books, place: BlockContext) -> bool:
+def _is_busy(books: Books, block: BlockContext) -> bool:
     if backlog_of(books) is not None:
         return True
     tasks = books.scan_stored(Table.DUE, b"", None, FLOOD_TASKS)
-    return len(tasks) == FLOOD_TASKS and int.from_bytes(tasks[-1][0][:8]) <= place.time_ms
+    return len(tasks) == FLOOD_TASKS and int.from_bytes(tasks[-1][0][:8]) <= block.time_ms
 
 
 def _short_leg(books: Books, identifier: bytes, row: InstructionRow) -> LegRow | None:
@@ -128,17 +128,17 @@ def _short_leg(books: Books, identifier: bytes, row: InstructionRow) -> LegRow |
     return None if short is None or committed_to(books, identifier, row) else short
 
 
-def _count_for_firm(books: Books, place: BlockContext, identifier: bytes, account: bytes) -> int:
+def _count_for_firm(books: Books, block: BlockContext, identifier: bytes, account: bytes) -> int:
     """Add a trade to the deferred attempts of an account's firm. Return the period over which those are spread."""
     firm = holder_of(books, account)
     earlier = books.scan_stored(Table.FAILS, DeferredAttempt.prefix(firm), None, FLOOD_SPREAD_MS // FLOOD_STEP_MS)
-    clear_entries(books, identifier, place.time_ms)
+    clear_entries(books, identifier, block.time_ms)
     add_entries(books, identifier, {DeferredAttempt.key(firm, identifier): DeferredAttempt()})
     return len(earlier) * FLOOD_STEP_MS
 
 
 def _list_under_holding(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, leg: LegRow, *, is_frozen: bool = False
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, leg: LegRow, *, is_frozen: bool = False
 ) -> None:
     """List a trade under a short leg's holding. If a part may be covered, the end of the block gives that a turn."""
     holding = leg.asset + leg.giver
@@ -146,7 +146,7 @@ def _list_under_holding(
         needed = 1
     else:
         needed = max(leg.amount, min(free_units(books, holding) + 1, U64_MAX))
-    entry = WaitByRank(rank_in(holding, identifier, row, QueuedTrade()), needed, row.calendar, place.time_ms)
+    entry = WaitByRank(rank_in(holding, identifier, row, QueuedTrade()), needed, row.calendar, block.time_ms)
     add_entries(books, identifier, wait_entries(holding, entry))
     queue = queue_of(books, holding) or HoldingQueue()
     put_queue(books, holding, replace(queue, threshold=min(queue.threshold, needed - 1), calendar=row.calendar))

@@ -48,7 +48,7 @@ _MAX_GROUPS: Final = 3
 """The most groups that one search tries. Each leaves out the trade that stopped the one before."""
 
 
-def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_ms: int) -> int:
+def resolve_gridlock(books: Books, block: BlockContext, identifier: bytes, due_ms: int) -> int:
     """Settle a trade that has just failed together with those that fund it, if possible. Return the cost."""
     queued = queued_trade(books, identifier) or QueuedTrade()
     lacking = [key[1:49] for key in queued.entries if key[0] == WaitByRank.kind]
@@ -56,55 +56,55 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
         return 0
     if any(key[0] == DeferredAttempt.kind for key in queued.entries):
         return 0  # It has given way in a flood.
-    if is_paused(queued, place.time_ms):
+    if is_paused(queued, block.time_ms):
         return 0  # The attempt after its pause searches.
-    if not place.has(Gate.RECORDED_OBSTACLES) and not has_parts_left(books, identifier):
+    if not block.has(Gate.RECORDED_OBSTACLES) and not has_parts_left(books, identifier):
         return 0  # Further wake-ups would settle further parts.
     row = require_instruction(books, identifier)
-    place = as_of_cut_off(books, place, row.calendar, due_ms)
-    if (first := _step_of(books, place, identifier)) is None:
+    block = as_of_cut_off(books, block, row.calendar, due_ms)
+    if (first := _step_of(books, block, identifier)) is None:
         return 0
-    steps, cost = gather_steps(first, partial(_expected_trades, books, place), partial(_short_debits, books, place))
+    steps, cost = gather_steps(first, partial(_expected_trades, books, block), partial(_short_debits, books, block))
     for _ in range(_MAX_GROUPS):
-        group, shortfalls = _find_group(books, place, steps)
+        group, shortfalls = _find_group(books, block, steps)
         if not group:
-            _wait_for_shortfalls(books, place, identifier, shortfalls)
+            _wait_for_shortfalls(books, block, identifier, shortfalls)
             break
         debits = sum((deliveries_of(legs_of(books, step.id)) for step in group), Counter[bytes]())
-        if gives_way(books, place, identifier, row, debits):
+        if gives_way(books, block, identifier, row, debits):
             break
         cost += sum(len(step.movements) for step in group)
         mark = books.savepoint()
-        stopped, shortfalls = _settle_group(books, place, group)
+        stopped, shortfalls = _settle_group(books, block, group)
         if stopped is None:
             break
         books.roll_back_to(mark)
         if shortfalls:
-            _wait_for_shortfalls(books, place, identifier, shortfalls)
+            _wait_for_shortfalls(books, block, identifier, shortfalls)
         else:
-            wait_for_rule(books, place, identifier, row)
+            wait_for_rule(books, block, identifier, row)
         if stopped is first:
             break
         steps.remove(stopped)
     return cost
 
 
-def _wait_for_shortfalls(books: Books, place: BlockContext, identifier: bytes, shortfalls: _Shortfalls) -> None:
+def _wait_for_shortfalls(books: Books, block: BlockContext, identifier: bytes, shortfalls: _Shortfalls) -> None:
     row = require_instruction(books, identifier)
     balances = {asset + who: free_units(books, asset + who) + units for (who, asset), units in shortfalls.items()}
-    wait_on(books, place, identifier, row, balances)
-    if any(usable_units(books, place, who, asset) < free_units(books, asset + who) for who, asset in shortfalls):
-        wait_for_rule(books, place, identifier, row)
+    wait_on(books, block, identifier, row, balances)
+    if any(usable_units(books, block, who, asset) < free_units(books, asset + who) for who, asset in shortfalls):
+        wait_for_rule(books, block, identifier, row)
 
 
-def _find_group(books: Books, place: BlockContext, steps: Sequence[DueStep]) -> tuple[list[DueStep], _Shortfalls]:
+def _find_group(books: Books, block: BlockContext, steps: Sequence[DueStep]) -> tuple[list[DueStep], _Shortfalls]:
     """Return a covered group with the first step, or else the smallest shortfalls that prevented one.
 
     Pairs are tried too, because a trade that cannot settle may crowd a covered one out of the whole group.
     """
     first, smallest = steps[0], _Shortfalls()
     for candidates in (steps, *([first, other] for other in steps[1:])):
-        group, shortfalls = covered_steps(books, place, candidates)
+        group, shortfalls = covered_steps(books, block, candidates)
         if group and group[0] is first:
             return group, {}
         for debit, units in shortfalls.items():
@@ -112,22 +112,22 @@ def _find_group(books: Books, place: BlockContext, steps: Sequence[DueStep]) -> 
     return [], smallest
 
 
-def _expected_trades(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
+def _expected_trades(books: Books, block: BlockContext, account: bytes, asset: bytes) -> Candidates:
     def read(identifier: bytes) -> DueStep | None:
-        step = _step_of(books, place, identifier)
+        step = _step_of(books, block, identifier)
         # A trade that is covered alone settles in its own turn, and the queue decides who gets its units.
-        return step if step and _short_debits(books, place, step) else None
+        return step if step and _short_debits(books, block, step) else None
 
     for _, entry in books.rows(ExpectedReceipt, ExpectedReceipt.prefix(asset, account)):
         yield entry.instruction, partial(read, entry.instruction)
 
 
-def _short_debits(books: Books, place: BlockContext, step: DueStep) -> list[tuple[bytes, bytes]]:
+def _short_debits(books: Books, block: BlockContext, step: DueStep) -> list[tuple[bytes, bytes]]:
     owed = deliveries_of(legs_of(books, step.id))
-    return [(who, asset) for who, asset in step.debits() if usable_units(books, place, who, asset) < owed[asset + who]]
+    return [(who, asset) for who, asset in step.debits() if usable_units(books, block, who, asset) < owed[asset + who]]
 
 
-def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | None:
+def _step_of(books: Books, block: BlockContext, identifier: bytes) -> DueStep | None:
     """Return a trade's legs, and the release of its committed units. Return None if it cannot join a group."""
     row = require_instruction(books, identifier)
     if row.is_locked or row.leg_count > MAX_HOLDINGS or not require_calendar(books, row.calendar).real_time:
@@ -138,8 +138,8 @@ def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | 
 
     def record() -> None:
         unscheduled = with_due(books, identifier, row, None, 0)
-        locked = as_locked(books, unscheduled, place.as_of_ms, Moment(place.height, place.time_ms))
-        mark_settled(books, place, identifier, locked, legs)
+        locked = as_locked(books, unscheduled, block.as_of_ms, Moment(block.height, block.time_ms))
+        mark_settled(books, block, identifier, locked, legs)
 
     outturns, movements = outturn_assets(books, identifier, row, legs), []
     for _, leg in in_settlement_order(legs):
@@ -151,7 +151,7 @@ def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | 
     return DueStep(identifier, movements, record)
 
 
-def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -> tuple[DueStep | None, _Shortfalls]:
+def _settle_group(books: Books, block: BlockContext, group: Sequence[DueStep]) -> tuple[DueStep | None, _Shortfalls]:
     """Settle all trades, or return one that prevents it and any missing units. The caller must then roll back."""
     principal, charges = list[tuple[DueStep, Movement]](), list[tuple[DueStep, Movement]]()
     for step in group:
@@ -162,16 +162,16 @@ def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -
     try:
         for step in group:
             row = require_instruction(books, step.id)
-            judge_instruction(books, place, row, legs_of(books, step.id), step.id)
-            draw_commitments(books, place, step.id, row, 0)
+            judge_instruction(books, block, row, legs_of(books, step.id), step.id)
+            draw_commitments(books, block, step.id, row, 0)
         while unmoved := principal or charges:  # A rebate never funds a principal leg.
-            if (at := _first_funded(books, place, unmoved)) is None:
-                return unmoved[-1][0], _missing_units(books, place, [leg for _, leg in unmoved])
+            if (at := _first_funded(books, block, unmoved)) is None:
+                return unmoved[-1][0], _missing_units(books, block, [leg for _, leg in unmoved])
             step, movement = unmoved.pop(at)
             spot = Spot(Bucket.SETTLING, step.id)  # Statements name the instruction by it.
             require_not_held(books, movement.asset)
-            move(books, place, replace(movement, target=movement.source, target_spot=spot, is_outturn=False))
-            move(books, place, replace(movement, source_spot=spot))
+            move(books, block, replace(movement, target=movement.source, target_spot=spot, is_outturn=False))
+            move(books, block, replace(movement, source_spot=spot))
     except Refused:
         return step, {}
     for step in group:
@@ -179,21 +179,21 @@ def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -
     return None, {}
 
 
-def _missing_units(books: Books, place: BlockContext, legs: Sequence[Movement]) -> _Shortfalls:
+def _missing_units(books: Books, block: BlockContext, legs: Sequence[Movement]) -> _Shortfalls:
     """Return the smallest credit to each holding that would let one of these legs move."""
     missing = _Shortfalls()
     for leg in legs:
-        if leg.source and (units := leg.amount - usable_units(books, place, leg.source, leg.asset)) > 0:
+        if leg.source and (units := leg.amount - usable_units(books, block, leg.source, leg.asset)) > 0:
             missing[leg.source, leg.asset] = min(units, missing.get((leg.source, leg.asset), units))
     return missing
 
 
-def _first_funded(books: Books, place: BlockContext, unmoved: Sequence[tuple[DueStep, Movement]]) -> int | None:
+def _first_funded(books: Books, block: BlockContext, unmoved: Sequence[tuple[DueStep, Movement]]) -> int | None:
     """Return the position of the first leg that can move. A trade's legs from one holding keep their order."""
     seen = set()
     for at, (step, leg) in enumerate(unmoved):
         if leg.source and (step.id, leg.source, leg.asset) not in seen:
-            if usable_units(books, place, leg.source, leg.asset) >= leg.amount:
+            if usable_units(books, block, leg.source, leg.asset) >= leg.amount:
                 return at
             seen.add((step.id, leg.source, leg.asset))
     return None

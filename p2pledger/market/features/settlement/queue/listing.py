@@ -89,9 +89,9 @@ def free_units_needed(books: Books, identifier: bytes, row: InstructionRow) -> C
     return deliveries_of(legs_of(books, identifier)) - committed
 
 
-def retries_intraday(books: Books, place: BlockContext, calendar: CalendarRow) -> bool:
+def retries_intraday(books: Books, block: BlockContext, calendar: CalendarRow) -> bool:
     """Return whether a market serves its queue until the cut-off. From rules version 9 on, all do."""
-    return place.has(Gate.RECORDED_OBSTACLES) or calendar.real_time or fail_rules_of(books, calendar.name) is not None
+    return block.has(Gate.RECORDED_OBSTACLES) or calendar.real_time or fail_rules_of(books, calendar.name) is not None
 
 
 def next_review_ms(books: Books, calendar: CalendarRow, row: InstructionRow, time_ms: int, *, is_daily: bool) -> int:
@@ -106,14 +106,14 @@ def next_review_ms(books: Books, calendar: CalendarRow, row: InstructionRow, tim
     return calendar.opening_ms(day)
 
 
-def missed_start_ms(books: Books, place: BlockContext, row: InstructionRow, queued: QueuedTrade) -> int | None:
+def missed_start_ms(books: Books, block: BlockContext, row: InstructionRow, queued: QueuedTrade) -> int | None:
     """Return when today's queue starts, if a calendar change has left a gross fail without an attempt in its hours."""
     calendar = require_calendar(books, row.calendar)
     if row.due_kind != DueKind.RECYCLE or is_netted(books, row.calendar):
         return None
-    if not retries_intraday(books, place, calendar):
+    if not retries_intraday(books, block, calendar):
         return None
-    day = calendar.open_day_from(row.effective_day, place.time_ms)
+    day = calendar.open_day_from(row.effective_day, block.time_ms)
     opening_ms, cut_off_ms = calendar.opening_ms(day), calendar.cut_off_ms(day)
     if row.due_ms <= cut_off_ms or opening_ms <= queued.from_ms <= cut_off_ms:
         return None
@@ -126,40 +126,40 @@ def paced_review_ms(books: Books, calendar: CalendarRow, review_ms: int) -> int:
     return before_cut_off_ms(calendar, review_ms, free_slot_ms(books, review_ms, DueKind.RECYCLE))
 
 
-def enqueue_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle) -> int:
+def enqueue_fail(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle) -> int:
     """List a trade under its obstacle, and return the time of its review."""
     calendar = require_calendar(books, row.calendar)
-    review_ms = next_review_ms(books, calendar, row, place.time_ms, is_daily=obstacle.cause is not ObstacleKind.RULE)
+    review_ms = next_review_ms(books, calendar, row, block.time_ms, is_daily=obstacle.cause is not ObstacleKind.RULE)
     if row.is_agreed:
-        day = open_day(calendar, place.time_ms)
+        day = open_day(calendar, block.time_ms)
         is_served = day is not None and day >= row.effective_day
-        clear_entries(books, identifier, place.time_ms if is_served else after_cycle_ms(books, calendar, review_ms))
+        clear_entries(books, identifier, block.time_ms if is_served else after_cycle_ms(books, calendar, review_ms))
         if obstacle.cause is not ObstacleKind.HOLD:
-            _wait_for_cure(books, place, identifier, row, obstacle, is_served=is_served)
+            _wait_for_cure(books, block, identifier, row, obstacle, is_served=is_served)
     return paced_review_ms(books, calendar, review_ms)
 
 
 def _wait_for_cure(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle, *, is_served: bool
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle, *, is_served: bool
 ) -> None:
     legs = legs_of(books, identifier)
     depends_on_rule = True
     if obstacle.waits_for_units:
-        depends_on_rule = _wait_for_units(books, place, identifier, row, legs, legs[obstacle.leg])
+        depends_on_rule = _wait_for_units(books, block, identifier, row, legs, legs[obstacle.leg])
     if obstacle.cause is ObstacleKind.CAP:
-        _wait_for_room(books, place, identifier, row)
+        _wait_for_room(books, block, identifier, row)
     if depends_on_rule and is_served:
-        wait_for_rule(books, place, identifier, row)
-        _wait_for_permission(books, place, require_calendar(books, row.calendar))
+        wait_for_rule(books, block, identifier, row)
+        _wait_for_permission(books, block, require_calendar(books, row.calendar))
         if obstacle.cause is ObstacleKind.RULE and obstacle.owner:
-            _complete_pass_at_cut_off(books, place, row, DueKind.REQUEUE_BLOCKED)
+            _complete_pass_at_cut_off(books, block, row, DueKind.REQUEUE_BLOCKED)
     elif depends_on_rule:
         clear_entries(books, identifier)
-        wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
+        wait_on(books, block, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
 
 
 def _wait_for_units(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
 ) -> bool:
     """List a trade that is short. Return whether a change of the rules could cure it too."""
     owed, first = deliveries_of(legs), short.asset + short.giver
@@ -173,13 +173,13 @@ def _wait_for_units(
         free, whole = free_units(books, holding), owed[holding] - committed.get(holding, 0)
         needed = ceil(share * owed[holding]) - committed.get(holding, 0) if share else whole
         if needed <= free:
-            usable = usable_units(books, place, holding[16:], holding[:16])
+            usable = usable_units(books, block, holding[16:], holding[:16])
             is_encumbered |= usable < free or whole <= free
             if needed <= usable:  # Doubling bounds the retries of a part that fails for another reason.
                 needed = min(whole, 2 * usable + 1)
             needed = free + max(1, needed - usable)
         balances[holding] = needed
-    wait_on(books, place, identifier, row, balances)
+    wait_on(books, block, identifier, row, balances)
     expect_receipts(books, identifier, row, legs, lacking)
     awaits_redemption = bool(require_asset(books, short.asset).flags & _MATURED)
     return is_encumbered or awaits_redemption
@@ -195,36 +195,36 @@ def expect_receipts(
         add_entries(books, identifier, dict.fromkeys(keys, ExpectedReceipt(identifier)))
 
 
-def _wait_for_room(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _wait_for_room(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """List a trade for the pass over caps."""
     add_entries(books, identifier, {WaitForRoom.key(seniority(identifier, row)): WaitForRoom(identifier)})
-    _complete_pass_at_cut_off(books, place, row, DueKind.REQUEUE_CAPPED)
+    _complete_pass_at_cut_off(books, block, row, DueKind.REQUEUE_CAPPED)
 
 
-def _complete_pass_at_cut_off(books: Books, place: BlockContext, row: InstructionRow, kind: DueKind) -> None:
+def _complete_pass_at_cut_off(books: Books, block: BlockContext, row: InstructionRow, kind: DueKind) -> None:
     """Have a pending pass completed when the cut-off has passed, so that its pace costs no side a penalty."""
     calendar = require_calendar(books, row.calendar)
-    if (day := open_day(calendar, place.time_ms)) is not None and not place.cut_off_ms:
+    if (day := open_day(calendar, block.time_ms)) is not None and not block.cut_off_ms:
         cut_off_ms = calendar.cut_off_ms(day)
         schedule(books, cut_off_ms + 1, kind, cut_off_ms.to_bytes(32))
 
 
-def _wait_for_permission(books: Books, place: BlockContext, calendar: CalendarRow) -> None:
+def _wait_for_permission(books: Books, block: BlockContext, calendar: CalendarRow) -> None:
     """Schedule a pass for the next time today at which a permission starts or ends. No block shows that change."""
     times = (time_ms for _, row in permissions_of(books) for time_ms in (row.from_ms, row.until_ms + 1))
-    next_ms = min((time_ms for time_ms in times if time_ms > place.time_ms), default=U64_MAX)
-    if next_ms <= calendar.cut_off_ms(calendar.day_of(place.time_ms)):
+    next_ms = min((time_ms for time_ms in times if time_ms > block.time_ms), default=U64_MAX)
+    if next_ms <= calendar.cut_off_ms(calendar.day_of(block.time_ms)):
         schedule(books, next_ms, DueKind.REQUEUE_BLOCKED, PERMISSION_CHANGES)
 
 
-def wait_for_rule(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def wait_for_rule(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have a trade tried again after a change of the rules, before newer trades take its units."""
     key = WaitForRule.key(seniority(identifier, row))
     if books.row(WaitForRule, key) is not None:
         return
     add_entries(books, identifier, {key: WaitForRule(identifier)})
     if not row.is_locked:
-        list_stopped_deliveries(books, identifier, place.time_ms.to_bytes(8))
+        list_stopped_deliveries(books, identifier, block.time_ms.to_bytes(8))
 
 
 def list_stopped_deliveries(books: Books, identifier: bytes, attempt_time: bytes) -> None:
@@ -243,7 +243,7 @@ def _add_stopped_units(books: Books, holding: bytes, change: int) -> None:
 
 
 def wait_on(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, balances: Mapping[bytes, int]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, balances: Mapping[bytes, int]
 ) -> None:
     """Have a queued trade tried in its turn, once any of these holdings has the given free balance."""
     for holding, needed in islice(balances.items(), MAX_HOLDINGS):
@@ -256,7 +256,7 @@ def wait_on(
         if earlier is not None:
             books.put(WaitBySize, _size_key(holding, earlier), None)
         add_entries(books, identifier, wait_entries(holding, entry))
-        _note_entry(books, place, holding, key, entry)
+        _note_entry(books, block, holding, key, entry)
 
 
 def wait_entries(holding: bytes, entry: WaitByRank) -> dict[bytes, PartRow]:
@@ -271,13 +271,13 @@ def _size_key(holding: bytes, entry: WaitByRank) -> bytes:
     return entry_key(WaitBySize, holding, entry.needed.to_bytes(8) + entry.instruction)
 
 
-def _note_entry(books: Books, place: BlockContext, holding: bytes, key: bytes, entry: WaitByRank) -> None:
+def _note_entry(books: Books, block: BlockContext, holding: bytes, key: bytes, entry: WaitByRank) -> None:
     """Update a holding's summary for a new entry."""
     queue = replace(queue_of(books, holding) or HoldingQueue(), calendar=entry.calendar)
     if entry.needed > free_units(books, holding):
         put_queue(books, holding, replace(queue, threshold=min(queue.threshold, entry.needed - 1)))
         return
-    ready_ms = earliest_attempt_ms(books, entry, place.time_ms)
+    ready_ms = earliest_attempt_ms(books, entry, block.time_ms)
     if key <= queue.after:
         queue = replace(queue, opens_ms=min(queue.opens_ms, ready_ms))
     if ready_ms < queue.ready_ms:
@@ -316,45 +316,45 @@ def _delete_if_empty(books: Books, holding: bytes) -> None:
         books.put(HoldingQueue, HoldingQueue.key(holding), None)
 
 
-def enqueue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def enqueue(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have an agreed trade tried in its turn, whatever it has waited on. No first attempt is brought forward."""
     queued = queued_trade(books, identifier)
     if row.due_kind == DueKind.SETTLE or queued is None:
         clear_entries(books, identifier, after_cycle_ms(books, require_calendar(books, row.calendar), row.due_ms))
     else:
         clear_entries(books, identifier)
-    wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs_of(books, identifier)), 0))
-    if queued is not None and is_paused(queued, place.time_ms):
+    wait_on(books, block, identifier, row, dict.fromkeys(deliveries_of(legs_of(books, identifier)), 0))
+    if queued is not None and is_paused(queued, block.time_ms):
         list_stopped_deliveries(books, identifier, PAUSED)
 
 
-def requeue(books: Books, place: BlockContext, identifier: bytes) -> None:
+def requeue(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Have a trade tried again if it is queued, because its obstacle may have changed."""
-    if place.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
-        enqueue(books, place, identifier, require_instruction(books, identifier))
+    if block.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
+        enqueue(books, block, identifier, require_instruction(books, identifier))
 
 
-def requeue_rest(books: Books, place: BlockContext, identifier: bytes, delivery: LegRow) -> None:
+def requeue_rest(books: Books, block: BlockContext, identifier: bytes, delivery: LegRow) -> None:
     """Requeue a trade after a participant has settled a part of it.
 
     Without real time or rules for fails, programs choose several parts in turn. So a rest whose deliverer is short
     waits for a credit there: an attempt would settle the greatest part.
     """
-    if not place.has(Gate.SETTLEMENT_QUEUE) or queued_trade(books, identifier) is None:
+    if not block.has(Gate.SETTLEMENT_QUEUE) or queued_trade(books, identifier) is None:
         return
     row, holding = require_instruction(books, identifier), delivery.asset + delivery.giver
     is_plain = not require_calendar(books, row.calendar).real_time and fail_rules_of(books, row.calendar) is None
     free = free_units(books, holding)
-    if place.has(Gate.RECORDED_OBSTACLES) and is_plain and free < free_units_needed(books, identifier, row)[holding]:
+    if block.has(Gate.RECORDED_OBSTACLES) and is_plain and free < free_units_needed(books, identifier, row)[holding]:
         clear_entries(books, identifier)
-        wait_on(books, place, identifier, row, {holding: free + 1})
+        wait_on(books, block, identifier, row, {holding: free + 1})
     else:
-        enqueue(books, place, identifier, row)
+        enqueue(books, block, identifier, row)
 
 
-def leave_queue(books: Books, place: BlockContext, identifier: bytes) -> None:
+def leave_queue(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Forget a trade that is locked, settled or cancelled."""
-    if place.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
+    if block.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
         clear_entries(books, identifier)
         books.put(QueuedTrade, QueuedTrade.key(identifier), None)
         put_obstacle(books, identifier, None, None)

@@ -43,12 +43,12 @@ UNPACED_PARTS: Final = 16
 PAUSE_STEP_MS: Final = 1_000
 
 
-def pause_after_part(books: Books, place: BlockContext, identifier: bytes) -> None:
+def pause_after_part(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Put off the next attempt of a failing trade that has just had a part, if it has had many."""
     steps = (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts - UNPACED_PARTS + 1
     if steps <= 0 or queued_trade(books, identifier) is None:
         return
-    row, now = require_instruction(books, identifier), replace(place, time_ms=place.as_of_ms)
+    row, now = require_instruction(books, identifier), replace(block, time_ms=block.as_of_ms)
     calendar = require_calendar(books, row.calendar)
     if (day := open_day(calendar, now.time_ms)) is None:
         return
@@ -62,26 +62,26 @@ def pause_after_part(books: Books, place: BlockContext, identifier: bytes) -> No
         list_stopped_deliveries(books, identifier, PAUSED)
 
 
-def _wait_for_whole_rest(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _wait_for_whole_rest(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Have a trade tried again as soon as its first short holding covers all of it. Return False if none is short."""
     for holding, needed in free_units_needed(books, identifier, row).items():
         if free_units(books, holding) < needed:
-            clear_entries(books, identifier, place.time_ms)
-            wait_on(books, place, identifier, row, {holding: needed})
+            clear_entries(books, identifier, block.time_ms)
+            wait_on(books, block, identifier, row, {holding: needed})
             return True
     return False
 
 
 def overtaken_pauses(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, queued: QueuedTrade
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, queued: QueuedTrade
 ) -> dict[bytes, int]:
     """Return the holdings that this task's trade has left short for paused trades ahead, and when they resume."""
-    ends = ((each, _pause_ahead_ms(books, place, each, identifier, row, queued)) for each in debited_holdings(books))
-    return {holding: end_ms for holding, end_ms in ends if end_ms and is_short_for_stopped(books, place, holding)}
+    ends = ((each, _pause_ahead_ms(books, block, each, identifier, row, queued)) for each in debited_holdings(books))
+    return {holding: end_ms for holding, end_ms in ends if end_ms and is_short_for_stopped(books, block, holding)}
 
 
 def _pause_ahead_ms(
-    books: Books, place: BlockContext, holding: bytes, identifier: bytes, row: InstructionRow, queued: QueuedTrade
+    books: Books, block: BlockContext, holding: bytes, identifier: bytes, row: InstructionRow, queued: QueuedTrade
 ) -> int:
     """Return the end of the last pause among the trades that rank before this one in a holding; 0 if none is paused.
 
@@ -93,6 +93,6 @@ def _pause_ahead_ms(
         paused = queued_trade(books, other) or QueuedTrade()
         rank = rank_in(holding, other, require_instruction(books, other), paused)
         is_ahead = other != identifier and rank < rank_in(holding, identifier, row, queued)
-        if is_ahead and place.as_of_ms < paused.from_ms <= calendar.cut_off_ms(calendar.day_of(place.as_of_ms)):
+        if is_ahead and block.as_of_ms < paused.from_ms <= calendar.cut_off_ms(calendar.day_of(block.as_of_ms)):
             latest_ms = max(latest_ms, paused.from_ms)
     return latest_ms

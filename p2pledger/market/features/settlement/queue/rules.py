@@ -30,8 +30,8 @@ class SetPriorityRule:
     def must_sign(self, books: Books, operation: SetPriority) -> Iterator[bytes]:
         yield operation.account
 
-    def execute(self, books: Books, operation: SetPriority, place: BlockContext) -> None:
-        permissions.require(books, place, operation.account, operation.code)
+    def execute(self, books: Books, operation: SetPriority, block: BlockContext) -> None:
+        permissions.require(books, block, operation.account, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         require_revocable(row)
         if row.leg_count > MAX_HOLDINGS:
@@ -46,4 +46,4 @@ class SetPriorityRule:
         if operation.high != (operation.account in queued.urgent_for):
             urgent_for = tuple(sorted({*queued.urgent_for} ^ {operation.account}))
             books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, urgent_for=urgent_for))
-            enqueue(books, place, identifier, row)
+            enqueue(books, block, identifier, row)

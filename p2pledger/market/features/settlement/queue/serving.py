@@ -67,7 +67,7 @@ class Search(NamedTuple):
     head: WaitByRank | None
 
 
-def find_head(books: Books, place: BlockContext, holding: bytes) -> Search:
+def find_head(books: Books, block: BlockContext, holding: bytes) -> Search:
     """Search one page of a holding's queue. Nothing is written."""
     queue, free = queue_of(books, holding) or HoldingQueue(), free_units(books, holding)
     ranks, threshold = list[bytes](), U64_MAX
@@ -81,7 +81,7 @@ def find_head(books: Books, place: BlockContext, holding: bytes) -> Search:
         keys = [entry_key(WaitByRank, holding, rank) for rank in sorted(ranks)]
         entries: Iterator[tuple[bytes, WaitByRank]] = ((x, row) for x in keys if (row := books.row(WaitByRank, x)))
     else:
-        if queue.after and free <= queue.threshold and min(place.time_ms, queue.due_ms) < queue.opens_ms:
+        if queue.after and free <= queue.threshold and min(block.time_ms, queue.due_ms) < queue.opens_ms:
             after, threshold, opens_ms = queue.after, queue.threshold, queue.opens_ms
         entries = books.rows(WaitByRank, WaitByRank.prefix(holding), after or None)
     head = None
@@ -91,7 +91,7 @@ def find_head(books: Books, place: BlockContext, holding: bytes) -> Search:
         if entry.needed > free:
             threshold = min(threshold, entry.needed - 1)
         else:
-            now_ms = as_of_cut_off(books, place, entry.calendar, min(queue.due_ms, place.time_ms)).as_of_ms
+            now_ms = as_of_cut_off(books, block, entry.calendar, min(queue.due_ms, block.time_ms)).as_of_ms
             if (ready_ms := earliest_attempt_ms(books, entry, now_ms)) <= now_ms:
                 head = entry
                 break
@@ -103,7 +103,7 @@ def find_head(books: Books, place: BlockContext, holding: bytes) -> Search:
 
 
 def gives_way(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, debits: Mapping[bytes, int]
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, debits: Mapping[bytes, int]
 ) -> bool:
     """If better-ranked trades need the units of one of these debits, list a queued trade behind them and return True.
 
@@ -112,26 +112,26 @@ def gives_way(
     """
     queued = queued_trade(books, identifier) or QueuedTrade()
     for holding in debits:
-        head = find_head(books, place, holding).head if is_contended(books, holding, place.time_ms) else None
+        head = find_head(books, block, holding).head if is_contended(books, holding, block.time_ms) else None
         if head is not None and head.rank < (rank := rank_in(holding, identifier, row, queued)):
             rows = books.rows(WaitByRank, WaitByRank.prefix(holding), entry_key(WaitByRank, holding, head.rank))
             ahead = [head, *(entry for _, entry in islice(rows, FEW_ENTRIES) if entry.rank < rank)]
-            if _displaces(books, place, identifier, debits, holding, ahead):
-                wait_on(books, replace(place, time_ms=place.as_of_ms), identifier, row, {holding: 0})
+            if _displaces(books, block, identifier, debits, holding, ahead):
+                wait_on(books, replace(block, time_ms=block.as_of_ms), identifier, row, {holding: 0})
                 return True
     return False
 
 
 def _displaces(
     books: Books,
-    place: BlockContext,
+    block: BlockContext,
     identifier: bytes,
     debits: Mapping[bytes, int],
     holding: bytes,
     ahead: Sequence[WaitByRank],
 ) -> bool:
     """Return whether a trade's debits may take units that are due to the entries ahead of it, from the head on."""
-    free, needed, now_ms = free_units(books, holding), debits[holding], place.as_of_ms
+    free, needed, now_ms = free_units(books, holding), debits[holding], block.as_of_ms
     covered = (x for x in ahead[1:] if x.needed <= free and earliest_attempt_ms(books, x, now_ms) <= now_ms)
     for rival in (ahead[0], *covered):
         if (row := require_instruction(books, rival.instruction)).leg_count > MAX_HOLDINGS:
@@ -167,16 +167,16 @@ def _wins_scarce_units(books: Books, identifier: bytes, rival: bytes, scarce: Se
     return all(is_first) or (any(is_first) and seniority(*own[:2]) < seniority(*other[:2]))
 
 
-def serve_queue(books: Books, place: BlockContext, reference: bytes) -> int:
+def serve_queue(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: one step of a holding's turn. The cost is the number of holdings searched."""
     if (turn := books.row(QueueTurn, QueueTurn.key(reference))) is None:
         return 1
     require_asset(books, turn.holding[:16])  # The task waits while the register is closed.
-    searches = [own := find_head(books, place, turn.holding)]
+    searches = [own := find_head(books, block, turn.holding)]
     schedule(books, own.queue.due_ms, DueKind.SERVE_QUEUE, reference)
     if own.head is not None:
-        searches += [find_head(books, place, each) for each in _due_together(books, own.queue.due_ms)]
-    _take_step(books, place, _choose(books, searches) if searches[1:] else own)
+        searches += [find_head(books, block, each) for each in _due_together(books, own.queue.due_ms)]
+    _take_step(books, block, _choose(books, searches) if searches[1:] else own)
     return len(searches)
 
 
@@ -212,7 +212,7 @@ def _choose(books: Books, searches: Sequence[Search]) -> Search:
     return min((each for each in searches if each.holding in heads), key=order)
 
 
-def _take_step(books: Books, place: BlockContext, search: Search) -> None:
+def _take_step(books: Books, block: BlockContext, search: Search) -> None:
     holding, queue, head = search
     if head is None and not queue.after:
         if queue.opens_ms == NEVER_MS:
@@ -222,7 +222,7 @@ def _take_step(books: Books, place: BlockContext, search: Search) -> None:
     elif queue.steps_left > 1:
         put_queue(books, holding, replace(queue, steps_left=queue.steps_left - 1))
     else:
-        schedule_turn(books, holding, queue, queue.due_ms, (place.time_ms // TURN_MS + 1) * TURN_MS)
+        schedule_turn(books, holding, queue, queue.due_ms, (block.time_ms // TURN_MS + 1) * TURN_MS)
     if head is not None:
         retry_ms = queue.due_ms - 1  # It must precede the next step.
         queued = clear_entries(books, head.instruction)

@@ -34,7 +34,7 @@ RECHECK_MS: Final = 60_000
 """A rule may also end by time alone, so the start of each minute counts as a change."""
 
 
-def recheck_before_ms(books: Books, place: BlockContext, identifier: bytes) -> int:
+def recheck_before_ms(books: Books, block: BlockContext, identifier: bytes) -> int:
     """Return the time from which a stopped trade must have been tried, before this trade may take its units.
 
     A trade that has given way keeps its time. Otherwise continual changes could hold it up for ever.
@@ -42,14 +42,14 @@ def recheck_before_ms(books: Books, place: BlockContext, identifier: bytes) -> i
     if (queued := queued_trade(books, identifier)) is not None and queued.recheck_ms:
         return queued.recheck_ms
     under_way = pass_of(books, DueKind.REQUEUE_BLOCKED)
-    changed_ms = 0 if under_way is None else min(under_way.requested_ms + 1, place.as_of_ms)
-    return max(changed_ms, place.as_of_ms // RECHECK_MS * RECHECK_MS)
+    changed_ms = 0 if under_way is None else min(under_way.requested_ms + 1, block.as_of_ms)
+    return max(changed_ms, block.as_of_ms // RECHECK_MS * RECHECK_MS)
 
 
-def overtaken_holdings(books: Books, place: BlockContext, before_ms: int) -> list[bytes]:
+def overtaken_holdings(books: Books, block: BlockContext, before_ms: int) -> list[bytes]:
     """Return the holdings that this task has left short for stopped trades, of which one is due for a new attempt."""
     untried = (holding for holding in debited_holdings(books) if _untried(books, holding, before_ms, 1))
-    return [holding for holding in untried if is_short_for_stopped(books, place, holding)][:MAX_HOLDINGS]
+    return [holding for holding in untried if is_short_for_stopped(books, block, holding)][:MAX_HOLDINGS]
 
 
 def debited_holdings(books: Books) -> list[bytes]:
@@ -58,17 +58,17 @@ def debited_holdings(books: Books) -> list[bytes]:
     return list(dict.fromkeys(x.asset + x.source for x in movements if x.source and x.source_spot == FREE_SPOT))
 
 
-def is_short_for_stopped(books: Books, place: BlockContext, holding: bytes) -> bool:
-    return usable_units(books, place, holding[16:], holding[:16]) < stopped_units(books, holding)
+def is_short_for_stopped(books: Books, block: BlockContext, holding: bytes) -> bool:
+    return usable_units(books, block, holding[16:], holding[:16]) < stopped_units(books, holding)
 
 
-def requeue_untried(books: Books, place: BlockContext, holdings: Sequence[bytes], before_ms: int) -> int:
+def requeue_untried(books: Books, block: BlockContext, holdings: Sequence[bytes], before_ms: int) -> int:
     """Requeue a page of these holdings' stopped trades. Return the cost, which is their legs."""
     cost = 0
     for holding in holdings:
         for identifier in _untried(books, holding, before_ms, PAGE_ROWS):
             row = require_instruction(books, identifier)
-            enqueue(books, place, identifier, row)
+            enqueue(books, block, identifier, row)
             cost += row.leg_count
             if cost >= 2 * PAGE_ROWS:
                 return cost

@@ -27,7 +27,7 @@ def serving_order(read: Reading, accounts: set[bytes], item: DueItem) -> tuple[i
     row = require_instruction(read.books, item.reference)
     rank = bytes((accounts.isdisjoint(queued.urgent_for),)) + seniority(item.reference, row)
     entry = WaitByRank(rank, 0, row.calendar, queued.from_ms)
-    return earliest_attempt_ms(read.books, entry, read.place.time_ms), False, rank
+    return earliest_attempt_ms(read.books, entry, read.block.time_ms), False, rank
 
 
 def cover_deadline_ms(read: Reading, identifier: bytes, row: InstructionRow) -> int:
@@ -36,7 +36,7 @@ def cover_deadline_ms(read: Reading, identifier: bytes, row: InstructionRow) -> 
     if queued is None:
         return row.due_ms
     calendar = require_calendar(read.books, row.calendar)
-    if not retries_intraday(read.books, read.place, calendar):
+    if not retries_intraday(read.books, read.block, calendar):
         return row.due_ms
-    day = calendar.open_day_from(row.effective_day, max(read.place.time_ms, queued.from_ms))
+    day = calendar.open_day_from(row.effective_day, max(read.block.time_ms, queued.from_ms))
     return min(row.due_ms, calendar.cut_off_ms(day))

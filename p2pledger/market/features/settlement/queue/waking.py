@@ -47,13 +47,13 @@ _ROOM_TABLES: Final = (*_RULE_TABLES, Table.NETTING, Table.ENCUMBRANCES, Table.C
 """The tables that decide the room under a cap: also members and nets, cover, and prices."""
 
 
-def wake_queues(parent: core.Version, version: core.Version, place: BlockContext) -> core.Version:
+def wake_queues(parent: core.Version, version: core.Version, block: BlockContext) -> core.Version:
     """Return the state after a block with the turns, passes and copied balances that its changes call for."""
-    if not place.has(Gate.SETTLEMENT_QUEUE) or not version.scan(Table.FAILS, QueuedTrade.prefix(), limit=1):
+    if not block.has(Gate.SETTLEMENT_QUEUE) or not version.scan(Table.FAILS, QueuedTrade.prefix(), limit=1):
         return version
     changed = set(version.changed_tables(parent))
     books = Books(version)
-    holdings = [each for each in _touched(parent, version, HoldingQueue) if is_contended(books, each, place.time_ms)]
+    holdings = [each for each in _touched(parent, version, HoldingQueue) if is_contended(books, each, block.time_ms)]
     followed = {*_touched(parent, version, CutOffBalance), *reclaimed_holdings(parent, version)}
     may_have_room = not changed.isdisjoint(_ROOM_TABLES) and any(books.rows(WaitForRoom))
     if not (holdings or followed or may_have_room) and changed.isdisjoint((Table.CALENDARS, *_RULE_TABLES)):
@@ -62,19 +62,19 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
         books = Books(branch)
         before = Books(parent)
         for holding in sorted(followed):
-            copy_balance(before, books, place, holding)
+            copy_balance(before, books, block, holding)
         if Table.CALENDARS in changed:
-            requeue_all(books, place)
+            requeue_all(books, block)
         if not changed.isdisjoint(_RULE_TABLES) and any(books.rows(WaitForRule)):
-            request_pass(books, place, DueKind.REQUEUE_BLOCKED)
+            request_pass(books, block, DueKind.REQUEUE_BLOCKED)
         if may_have_room:
-            request_pass(books, place, DueKind.REQUEUE_CAPPED)
+            request_pass(books, block, DueKind.REQUEUE_CAPPED)
         books.post(branch)
         for holding in holdings:
             books = Books(branch)
-            wake_if_covered(books, holding, place.time_ms)
+            wake_if_covered(books, holding, block.time_ms)
             books.post(branch)
-        if place.has(Gate.TRADE_RECORDS):
+        if block.has(Gate.TRADE_RECORDS):
             branch.pack_trades(version)
         woken = branch.commit()
     version.release()
@@ -114,13 +114,13 @@ def _changed_rows(parent: core.Version, version: core.Version, kind: type[PartRo
         yield key[1:49]
 
 
-def requeue_all(books: Books, place: BlockContext) -> None:
+def requeue_all(books: Books, block: BlockContext) -> None:
     """Start a pass over all queued trades, after a rare change that may concern any of them."""
-    if place.has(Gate.SETTLEMENT_QUEUE) and any(books.rows(QueuedTrade)):
-        request_pass(books, place, DueKind.REQUEUE_ALL)
+    if block.has(Gate.SETTLEMENT_QUEUE) and any(books.rows(QueuedTrade)):
+        request_pass(books, block, DueKind.REQUEUE_ALL)
 
 
-def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
+def requeue_page(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: requeues a page of all queued trades. The cost is their legs.
 
     Outside real time a short trade is left to its review, since programs allow parts and then choose their size.
@@ -128,37 +128,37 @@ def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
 
     def visit(key: bytes, queued: QueuedTrade) -> int:
         row = require_instruction(books, key[1:33])
-        if start_ms := missed_start_ms(books, place, row, queued):
+        if start_ms := missed_start_ms(books, block, row, queued):
             clear_entries(books, key[1:33], start_ms)
         if start_ms or require_calendar(books, row.calendar).real_time or has_covered_entry(books, queued):
-            enqueue(books, place, key[1:33], row)
+            enqueue(books, block, key[1:33], row)
         return row.leg_count
 
-    return advance_pass(books, place, DueKind.REQUEUE_ALL, QueuedTrade, visit)
+    return advance_pass(books, block, DueKind.REQUEUE_ALL, QueuedTrade, visit)
 
 
-def as_of_pass(books: Books, place: BlockContext, market: str, under_way: Pass) -> BlockContext:
+def as_of_pass(books: Books, block: BlockContext, market: str, under_way: Pass) -> BlockContext:
     """Return the context in which a pass visits a trade: as of its market's cut-off, if the pass completes that."""
     calendar, cut_off_ms = require_calendar(books, market), under_way.cut_off_ms
     if not cut_off_ms or cut_off_ms != calendar.cut_off_ms(calendar.day_of(cut_off_ms)):
-        return place
-    return replace(place, time_ms=as_of_cut_off(books, place, market, cut_off_ms).as_of_ms)
+        return block
+    return replace(block, time_ms=as_of_cut_off(books, block, market, cut_off_ms).as_of_ms)
 
 
-def requeue_blocked_page(books: Books, place: BlockContext, reference: bytes) -> int:
+def requeue_blocked_page(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: requeues a page of the trades that a rule stops, oldest first. The cost is their legs."""
     if reference == PERMISSION_CHANGES:
-        request_pass(books, place, DueKind.REQUEUE_BLOCKED)
+        request_pass(books, block, DueKind.REQUEUE_BLOCKED)
         return 1
     under_way = pass_of(books, DueKind.REQUEUE_BLOCKED)
     if any(reference):  # It is a cut-off.
         if under_way is not None:
-            request_urgent_pass(books, place, DueKind.REQUEUE_BLOCKED, int.from_bytes(reference))
+            request_urgent_pass(books, block, DueKind.REQUEUE_BLOCKED, int.from_bytes(reference))
         return 1
 
     def visit(_: bytes, entry: WaitForRule) -> int:
         row = require_instruction(books, entry.instruction)
-        enqueue(books, as_of_pass(books, place, row.calendar, under_way or Pass()), entry.instruction, row)
+        enqueue(books, as_of_pass(books, block, row.calendar, under_way or Pass()), entry.instruction, row)
         return row.leg_count
 
-    return advance_pass(books, place, DueKind.REQUEUE_BLOCKED, WaitForRule, visit)
+    return advance_pass(books, block, DueKind.REQUEUE_BLOCKED, WaitForRule, visit)

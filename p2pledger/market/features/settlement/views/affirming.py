@@ -64,7 +64,7 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
     stated_reference, chosen = fields.text("common_reference", most=35), optional(fields, "side")
     if bool(own_reference) == bool(chosen) or (chosen and stated_reference):
         raise NoView("bad_field", "give either the own reference of your booking, or its side")
-    if not read.place.has(Gate.TRADES_SETTLE_ONCE):
+    if not read.block.has(Gate.TRADES_SETTLE_ONCE):
         raise NoView("not_affirmable", "own references need rules version 7")
     own = _own_accounts(read, target, account)
     side = _read_instruction(read, chosen) if chosen else _find_booking(read, target, own, own_reference)
@@ -81,7 +81,7 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
     given = terms.common_reference, stated_reference, side.row.reference if side and not is_unsure else ""
     references = list(dict.fromkeys(filter(None, given)))
     # Without own references, or under version 7, the common reference can be the subject of a break.
-    may_differ = chosen and side and not (side.row.is_side and read.place.has(Gate.FIRMS_MATCH))
+    may_differ = chosen and side and not (side.row.is_side and read.block.has(Gate.FIRMS_MATCH))
     if len(references) > 1 and not may_differ:
         raise NoView("not_affirmable", f"the common references differ: {' and '.join(references)}")
     terms = terms._replace(common_reference=references[0] if references else "")
@@ -89,7 +89,7 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         operation: Instruct | CorrectInstruction = _correction(side, target.row, terms)
     else:
         operation = _new_side(read.books, account, own_reference, target.row, terms)
-    if is_link and read.place.has(Gate.PLACE_OF_TRADE):
+    if is_link and read.block.has(Gate.PLACE_OF_TRADE):
         operation = replace(operation, venue=target.row.place_of_trade)
     return Affirmation(encode(operation.values()), signer_of(read.books, operation.by), is_link)
 
@@ -97,9 +97,9 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
 def unbooked_key(read: Reading, identifier: bytes, trade: InstructionRow, account: bytes) -> TradeKey | None:
     """Return the key of a trade to which an account's firm can link a side; None for any other instruction."""
     books = read.books
-    if not read.place.has(Gate.FIRMS_MATCH) or not is_live(books, identifier, trade):
+    if not read.block.has(Gate.FIRMS_MATCH) or not is_live(books, identifier, trade):
         return None
-    has_terms = read.place.has(Gate.PLACE_OF_TRADE) and trade.origin is Origin.VENUE
+    has_terms = read.block.has(Gate.PLACE_OF_TRADE) and trade.origin is Origin.VENUE
     key = (subject_of if has_terms else key_of)(books, identifier, trade)
     return key if key and unbooked_firms(books, key, trade) & key.bit_of(books, account) else None
 
@@ -213,7 +213,7 @@ def _terms_of_side(
     legs = tuple(Leg(x.giver, x.taker, x.asset, x.amount) for x in needed)
     if any(leg not in visible for leg in needed):
         raise NoView("not_affirmable", "the instruction has hidden fees, which your side cannot state")
-    if read.place.has(Gate.FIRMS_MATCH):
+    if read.block.has(Gate.FIRMS_MATCH):
         return _Terms(row.by, row.reference, _with_own_accounts(books, legs, own, account, side))
     parties = (side.row.by, side.row.counterparty) if side else (account, row.by)
     if parties != (row.counterparty, row.by):

@@ -88,7 +88,7 @@ class _Trial:
 def side_answers(read: Reading, fields: Fields) -> SideAnswers:
     """What the ledger would make of these sides, if they were sent in this order. Nothing is written."""
     sides = [_require_own_side(read, operation) for operation in operations_of(fields)]
-    trial, last = _Trial(read.version), read.place
+    trial, last = _Trial(read.version), read.block
     block = BlockContext(last.height + 1, last.time_ms, last.spec, last.rules_version)
     refusals = [_enter(trial, block, side) for side in sides]
     # The states are read last, since a side that books a trade ends an earlier side's doubt.
@@ -150,7 +150,7 @@ def _repeated_side(books: Books, side: Instruct, refusal: Refused) -> bytes:
 def _answer_state(read: Reading, books: Books, side: Instruct) -> SideAnswer:
     row = require_instruction(books, side.id)
     state, other = state_of(books, side.id, row)
-    state = place_status(books, read.place, side.id, row)[0] or state
+    state = place_status(books, read.block, side.id, row)[0] or state
     if state not in _ANSWERS:
         return SideAnswer(side.id, "refused", b"", state, f"the ledger would reject it: {row.rule}")
     if other == side.id:  # Its own legs would settle.

@@ -58,7 +58,7 @@ _PAIRINGS: Final = Memo[Pairing]()
 
 def pair_breaks(read: Reading, statement: Statement) -> Pairing:
     """Return the breaks between a side's sender and its counterparty, whoever may read them."""
-    key = frozenset((statement.by, statement.counterparty)), read.place.rules_version
+    key = frozenset((statement.by, statement.counterparty)), read.block.rules_version
     return _PAIRINGS.get(read, key, lambda recorded: _pair_accounts(recorded, statement))
 
 
@@ -140,7 +140,7 @@ def _nearest_in_quantity(sides: Sequence[Side], rivals: Sequence[Side]) -> Itera
 
 
 def _statement_of_trade(read: Reading, identifier: bytes, row: InstructionRow) -> Statement:
-    books, by_firm = read.books, read.place.has(Gate.FIRMS_MATCH)
+    books, by_firm = read.books, read.block.has(Gate.FIRMS_MATCH)
     return statement_of(books, identifier, with_firms(books, identifier, row) if by_firm else row)
 
 
@@ -152,7 +152,7 @@ def _pair_accounts(read: Reading, statement: Statement) -> Pairing:
     )
     pairs, strict = {}, set[bytes]()
     if left and right:
-        if read.place.has(Gate.FIRMS_MATCH):
+        if read.block.has(Gate.FIRMS_MATCH):
             strict = {
                 key for key, side in (*left, *right) if side.reference and require_instruction(books, key).is_side
             }
@@ -168,7 +168,7 @@ def _pair_accounts(read: Reading, statement: Statement) -> Pairing:
             for key, rival in _nearest_in_quantity(sides, [x for x in waiting if x[0] not in pairs] or waiting):
                 # An instruction in a break is no rival of a side that is not even a near match.
                 is_remote = key not in pairs and rival in pairs and distance(stated[key], stated[rival]) is None
-                if not (is_remote and read.place.has(Gate.FIRMS_MATCH) and require_instruction(books, key).is_side):
+                if not (is_remote and read.block.has(Gate.FIRMS_MATCH) and require_instruction(books, key).is_side):
                     rivals[key] = rival
                 elif affirmed:
                     rivals[key] = next(iter(affirmed))

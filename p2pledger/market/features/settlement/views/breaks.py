@@ -68,7 +68,7 @@ class Breaks:
 
     def rival(self, identifier: bytes, row: InstructionRow) -> bytes:
         """Return an instruction of the counterparty that may be the same trade; empty if it can safely affirm."""
-        if not self._read.place.has(Gate.TRADES_SETTLE_ONCE):
+        if not self._read.block.has(Gate.TRADES_SETTLE_ONCE):
             return b""
         if (line := self.line(identifier, row)) is None:
             pairing = self._pairings.get(frozenset(firms_of(row)))
@@ -135,7 +135,7 @@ class Breaks:
             return getattr(terms, field) or "none"
         books, name = self._read.books, self._read.owner_text
         legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in terms.legs]
-        if self._read.place.has(Gate.LABELLED_CHARGES):
+        if self._read.block.has(Gate.LABELLED_CHARGES):
             legs = label_charges(books, legs, require_instruction(books, terms.id).place_of_trade)
         if field == "accounts":  # A sub-account goes by its broker's name.
             return "; ".join(f"{x.giver.hex()[:16]} to {x.taker.hex()[:16]}" for x in principal_legs(legs))
@@ -212,7 +212,7 @@ def rivals(read: Reading, fields: Fields) -> Rivals:
                 group, figures = rival_group(stated), FIGURES(stated)
                 own |= dict.fromkeys((group, figures, (group, figures)) if at < MAX_COMPARED else ("more",), other)
         group, figures = rival_group(side, reverse=True), FIGURES(side)
-        if (group, figures) in own and read.place.has(Gate.TRADES_SETTLE_ONCE):  # The ledger pairs them, or refuses.
+        if (group, figures) in own and read.block.has(Gate.TRADES_SETTLE_ONCE):  # The ledger pairs them, or refuses.
             continue
         rival = (
             own.get(group) or (row.own_reference and own.get(figures)) or next(iter(affirmed_rivals(books, side)), b"")

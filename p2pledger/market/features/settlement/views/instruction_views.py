@@ -157,7 +157,7 @@ def _digest_to_affirm(read: Reading, principal: bytes) -> bytes:
     if row.is_open and row.processing is Processing.ACCEPTED:
         for account, said in participants_of(read.books, principal):
             if (row.conflict or not said.affirmed) and read.scope.may_read(account):
-                is_hidden = read.place.has(Gate.AFFIRM_WITHOUT_FEES)
+                is_hidden = read.block.has(Gate.AFFIRM_WITHOUT_FEES)
                 return digest_for(read.books, principal, row, account) if is_hidden else row.legs_digest
     return bytes(32)
 
@@ -170,14 +170,14 @@ def forecast(read: Reading, fields: Fields) -> Forecast:
     row = _require_instruction(read, identifier)
     principal = row if row.is_principal else _require_instruction(read, row.pair)
     is_tried = principal.due_kind in (DueKind.SETTLE, DueKind.RECYCLE)
-    time_ms = max(read.place.time_ms + 1, principal.due_ms if is_tried else 0)
+    time_ms = max(read.block.time_ms + 1, principal.due_ms if is_tried else 0)
     found = simulate_settlement(
         read.version,
         identifier,
-        read.place.spec,
-        height=read.place.height + 1,
+        read.block.spec,
+        height=read.block.height + 1,
         time_ms=time_ms,
-        rules_version=read.place.rules_version,
+        rules_version=read.block.rules_version,
     )
     return Forecast(identifier, row.is_locked, found.time_ms, int(found.reason), found.rule)
 

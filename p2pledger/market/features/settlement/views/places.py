@@ -28,12 +28,12 @@ def place_of_trade(read: Reading, fields: Fields) -> PlaceOfTrade:
         raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
     trade = principal_of(read.books, identifier)[1] if row.matched is Matched.MATCHED else row
     venue = trade.place_of_trade or row.place_of_trade
-    status, other = place_status(read.books, read.place, identifier, row)
+    status, other = place_status(read.books, read.block, identifier, row)
     is_otc = not venue and trade.otc and (not trade.pair or require_instruction(read.books, trade.pair).otc)
     return PlaceOfTrade(venue, read.owner_or_digits(venue) if venue else "", is_otc, status, other)
 
 
-def place_status(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:
+def place_status(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:
     """Return ``PlaceOfTrade.status`` and ``PlaceOfTrade.trade``."""
     state, trade = state_of(books, identifier, row)
     if state == "conflicting" and row.rule == IN_DOUBT:
@@ -46,14 +46,14 @@ def place_status(books: Books, place: BlockContext, identifier: bytes, row: Inst
         return "awaits_report", b""
     # A side that came before the venue's report is marked only when a counterpart arrives.
     key = subject_of(books, identifier, row)
-    equal = doubted_trade(books, place, record_of(books, identifier, row), key) if key else b""
+    equal = doubted_trade(books, block, record_of(books, identifier, row), key) if key else b""
     return "in_doubt" if equal else "", equal
 
 
 def venue_names(read: Reading, fields: Fields) -> VenueNames:
     """The venues that are enabled for an asset, and so can report its trades. It needs rules version 9."""
     asset = fields.binary("asset", 16)
-    if not read.place.has(Gate.PLACE_OF_TRADE):
+    if not read.block.has(Gate.PLACE_OF_TRADE):
         raise NoView("not_in_force", "a place of trade needs rules version 9")
     parties = ((venue, party_named(read.books, venue)) for venue, row in venues_of(read.books, asset) if row.on)
     return VenueNames(

@@ -295,10 +295,10 @@ class Standing:
             return _Reason("OTHR", f"its terms differ from trade {trade.hex()[:16]}, which its common reference names")
         if row.conflict:
             return _Reason("OTHR", "the trade that it named is cancelled, booked or retired; correct or cancel it")
-        with_accounts = self._read.place.has(Gate.PLACE_OF_TRADE)
+        with_accounts = self._read.block.has(Gate.PLACE_OF_TRADE)
         mine = statement_of(books, self._identifier, row, with_accounts=with_accounts)
         found, _ = match_index.nearest(books, mine) or nearest(books, mine) or (b"", "")
-        if found and self._read.place.has(Gate.TRADES_SETTLE_ONCE):
+        if found and self._read.block.has(Gate.TRADES_SETTLE_ONCE):
             found = self._counterparts.find(self._identifier, row, found)
         if found:
             other = require_instruction(books, found)

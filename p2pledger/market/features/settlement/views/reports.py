@@ -70,7 +70,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     breaks = Breaks(read)
     for item in sorted(queued_instructions(read, accounts), key=partial(serving_order, read, accounts)):
         yield from _instruction_tasks(read, item.reference, accounts, left, breaks)
-    if not read.place.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
+    if not read.block.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
         for item in read.scheduled(DueKind.PAY_CLAIMS):
             yield from _claim_tasks(read, item, accounts)
     yield from rejection_tasks(read, accounts)
@@ -125,7 +125,7 @@ def _instruction_tasks(
         return
     yield from buy_in_tasks(read, identifier, row, about, accounts)
     is_party = not accounts.isdisjoint((row.by, row.counterparty))
-    found = breaks.line(identifier, row) if is_party and read.place.has(Gate.TRADES_SETTLE_ONCE) else None
+    found = breaks.line(identifier, row) if is_party and read.block.has(Gate.TRADES_SETTLE_ONCE) else None
     if found and row.by in accounts:
         theirs = f"{found.theirs.own_reference or found.theirs.reference or found.theirs.id.hex()[:8]}"
         theirs += f" of {read.called(found.theirs.by)}"
@@ -142,7 +142,7 @@ def _instruction_tasks(
             what = f"{about} is not matched: {Standing(read, identifier, row).sentence}"
             yield TaskLine("correct_instruction", identifier, row.by, deadline_ms, what)
         return
-    needs_booking = row.is_side and row.is_unmatched and read.place.has(Gate.FIRMS_MATCH)
+    needs_booking = row.is_side and row.is_unmatched and read.block.has(Gate.FIRMS_MATCH)
     takes_part = False
     for account, said in participants_of(books, identifier):
         if account not in accounts:
@@ -357,7 +357,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
                 yield CashFlow(asset, day, amount, "committed", is_agreed)
     for key, penalty in _unpaid_penalties(read, read.with_managed(accounts)):
         calendar, owed = require_instruction(read.books, key[1:33]).calendar, penalty.amount - penalty.paid
-        payer, *fallback = payers_of(read.books, read.place, calendar, penalty)
+        payer, *fallback = payers_of(read.books, read.block, calendar, penalty)
         yield CashFlow(penalty.money, 0, direction(accounts, penalty.creditor, payer) * owed, "penalty")
         if payer not in accounts and accounts.intersection(fallback):
             yield CashFlow(penalty.money, 0, -owed, "penalty", is_agreed=False)

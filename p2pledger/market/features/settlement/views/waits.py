@@ -29,7 +29,7 @@ class Wait(NamedTuple):
 
 def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
     """Return why an instruction waits; None if it waits for its counterpart, or differs from a trade."""
-    if not read.place.has(Gate.PLACE_OF_TRADE) or not row.is_unmatched:
+    if not read.block.has(Gate.PLACE_OF_TRADE) or not row.is_unmatched:
         return None
     if row.rule == BEING_REGISTERED:
         return Wait("OTHR", f"it waits while {BEING_REGISTERED}")
@@ -49,13 +49,13 @@ def _is_still_in_doubt(read: Reading, identifier: bytes, row: InstructionRow) ->
     books, key = read.books, subject_of(read.books, identifier, row)
     if key is None or books.row(InstructionRow, row.conflict):
         return bool(conflicting_trade(books, identifier, row))
-    return bool(doubted_trade(books, read.place, record_of(books, identifier, row), key))
+    return bool(doubted_trade(books, read.block, record_of(books, identifier, row), key))
 
 
 def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
     books = read.books
     key = subject_of(books, identifier, row)
-    equal = doubted_trade(books, read.place, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
+    equal = doubted_trade(books, read.block, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
     if row.venue:
         sentence = f"it waits for the report of {read.owner_text(row.venue)}"
         if equal:
