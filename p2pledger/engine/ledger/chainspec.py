@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 
 __all__ = ["Chainspec"]

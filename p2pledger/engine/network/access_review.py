@@ -29,6 +29,9 @@ class _AdmittingHost(Host, Protocol):
 class AccessReview(PeerProtocol):
     """Checks the admission of the open ``sessions`` again whenever a final block has changed who has access."""
 
+    due_ms: int | None = None
+    """When to check the clients."""
+
     def __init__(
         self,
         host: _AdmittingHost,
@@ -39,14 +42,9 @@ class AccessReview(PeerProtocol):
         self._reviewed_height = -1
         self._reviewed = b"", b"", 0
         """The application's access roots and the epoch at the last review."""
-        self._clients_due_ms: int | None = None
         self._are_validators_due = False
         self._introduced: set[bytes] = set()
         """Keys that got a session through ``is_introduced``. They are checked once the state has caught up."""
-
-    @property
-    def due_ms(self) -> int | None:
-        return self._clients_due_ms
 
     def on_connect(self, session: PeerSession) -> None:
         if self._host.is_introduced(session.key):
@@ -56,8 +54,8 @@ class AccessReview(PeerProtocol):
         host = self._host
         if self._reviewed_height != self._node.final_height:
             self._on_final_block()
-        if self._clients_due_ms is not None and self._clients_due_ms <= host.now_ms:
-            self._clients_due_ms = None
+        if self.due_ms is not None and self.due_ms <= host.now_ms:
+            self.due_ms = None
             self._disconnect_excluded(each for each in self._sessions.values() if each.is_client)
         # A node that is catching up needs its validators, and its old state may not know that they have returned.
         if self._are_validators_due and not host.catching_up:
@@ -67,10 +65,11 @@ class AccessReview(PeerProtocol):
     def _on_final_block(self) -> None:
         host, node = self._host, self._node
         self._reviewed_height = node.final_height
-        for key in sorted(key for key in self._introduced if not host.is_introduced(key)):
-            self._introduced.remove(key)
-            if key in host.nodes:
-                self._disconnect_excluded([host.nodes[key]])
+        for key in sorted(self._introduced):
+            if not host.is_introduced(key):
+                self._introduced.remove(key)
+                if key in host.nodes:
+                    self._disconnect_excluded([host.nodes[key]])
         (members, rights), epoch = node.application.access_roots(node.final_version), node.validators.epoch
         before, self._reviewed = self._reviewed, (members, rights, epoch)
         if before == self._reviewed:
@@ -78,9 +77,9 @@ class AccessReview(PeerProtocol):
         self._disconnect_excluded(each for each in host.nodes.values() if each.identity.role != VALIDATOR)
         self._are_validators_due |= bool(members) or node.application.is_closed(node.final_version)
         if (before[0], before[2]) != (members, epoch):
-            self._clients_due_ms = host.now_ms
-        elif self._clients_due_ms is None and len(self._sessions) > len(host.nodes):
-            self._clients_due_ms = host.now_ms + _CLIENT_DELAY_MS
+            self.due_ms = host.now_ms
+        elif self.due_ms is None and len(self._sessions) > len(host.nodes):
+            self.due_ms = host.now_ms + _CLIENT_DELAY_MS
 
     def _disconnect_excluded(self, sessions: Iterable[PeerSession]) -> None:
         for session in list(sessions):

@@ -6,7 +6,7 @@ progress of other nodes, serves requests for parts of the chain, and chooses wha
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Protocol
 
 from p2pledger._compat.aliases import add_released_names
@@ -16,6 +16,7 @@ from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.outbox import NodeEffect
+from p2pledger.engine.node.timers import earliest_ms
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Message, Status
@@ -78,7 +79,7 @@ class BlockExchange(PeerProtocol, Protocol):
 
     @property
     def due_ms(self) -> int | None:
-        return min([time_ms for time_ms in self.timers_ms() if time_ms is not None], default=None)
+        return earliest_ms(self.timers_ms())
 
     def poll(self) -> None:
         self.request_missing_blocks()
@@ -110,8 +111,8 @@ class BlockExchange(PeerProtocol, Protocol):
         """Request missing blocks, and the next piece of the chain while a peer is ahead."""
         ...
 
-    def timers_ms(self) -> Iterator[int | None]:
-        """Yield the times at which requests are due to be repeated."""
+    def timers_ms(self) -> Iterable[int | None]:
+        """Return the times at which requests are due to be repeated."""
         ...
 
     def forget_peer(self, key: bytes) -> None:

@@ -28,6 +28,8 @@ _MAX_SOURCES: Final = 64
 class Detours(PeerProtocol):
     """Sends and answers the query ``detour``."""
 
+    due_ms: int | None = None
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self._requested: dict[bytes, tuple[bytes, ...]] = {}

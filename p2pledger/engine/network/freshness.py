@@ -159,9 +159,10 @@ class Freshness(PeerProtocol):
         self.due_ms = None
         if now_ms >= self._active_until_ms:
             return
-        if now_ms >= self._next_probe_ms():
+        if now_ms >= (probe_ms := self._next_probe_ms()):
             self.probe()
-        self.due_ms = int(self._next_probe_ms())
+            probe_ms = self._next_probe_ms()
+        self.due_ms = int(probe_ms)
 
     def _next_probe_ms(self) -> float:
         # The retries are quick at first, because news travels one hop with each of them.

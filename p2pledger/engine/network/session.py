@@ -67,14 +67,11 @@ class PeerSession:
     """The last round trips that were measured because the other end is a slow leader."""
     guest: bytes = b""
     """The party of a guest (``admission.py``); empty for members and nodes."""
+    key: bytes = field(init=False)
+    is_client: bool = field(init=False)
 
-    @property
-    def key(self) -> bytes:
-        return self.identity.node_key
-
-    @property
-    def is_client(self) -> bool:
-        return self.identity.role == CLIENT
+    def __post_init__(self) -> None:
+        self.key, self.is_client = self.identity.node_key, self.identity.role == CLIENT
 
     def mark_known(self, block_id: bytes) -> bool:
         """Record that the other end has this block. Return False if that was already known."""

@@ -14,7 +14,7 @@ Everything here is signed, so a peer that sends anything invalid is disconnected
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
@@ -85,8 +85,8 @@ class SimplexExchange(BlockExchange):
 
     def on_message(self, session: PeerSession, message: Message, sender: bytes) -> None:
         match message:
-            case VoteMessage(data):
-                ballot = Vote.decode(data)
+            case VoteMessage():
+                ballot = Vote.decode(message.vote)
                 if sender == session.key:
                     session.last_vote = ballot
                 self._infer_height_from_epoch(session, ballot.epoch)
@@ -98,8 +98,8 @@ class SimplexExchange(BlockExchange):
                 self._node.out.trace_stage(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
                 self.on_block(session, proposal.block)  # Its certificate may have overtaken it.
                 self._step_engine(consensus.ProposalArrived(sender, proposal))
-            case CertificateMessage(data):
-                certificate = self._decode_certificate(data)
+            case CertificateMessage():
+                certificate = Certificate.decode(message.certificate, repeats=self._faults.double_counted_signer)
                 self._infer_height_from_epoch(session, certificate.epoch)
                 self._step_engine(consensus.CertificateArrived(sender, certificate))
             case WantCertificates(from_view, to_view):
@@ -126,10 +126,8 @@ class SimplexExchange(BlockExchange):
                 self._request_piece(session, _NO_HEIGHT, 1)
 
     def _step_engine(self, event: consensus.Input) -> None:
-        self._host.apply_effects(self._node.on_engine_input(event, self._host.now_ms))
-
-    def _decode_certificate(self, data: bytes) -> Certificate:
-        return Certificate.decode(data, repeats=self._faults.double_counted_signer)
+        if effects := self._node.on_engine_input(event, self._host.now_ms):
+            self._host.apply_effects(effects)
 
     def _infer_height_from_epoch(self, session: PeerSession, epoch: int) -> None:
         """Infer from a message's epoch that its sender has finalised the last block of the previous epoch."""
@@ -244,10 +242,8 @@ class SimplexExchange(BlockExchange):
                 host.send(host.nodes[request.peer], WantBlocks(request.items))
         self._sync_due_ms = None
         height, sync = node.chain.highest_final().block.height, self._sync
-        if not self._may_request_above(height):
-            return
         ahead = [each for each in host.nodes.values() if each.final_height > height]
-        if not ahead and sync.is_idle:
+        if (not ahead and sync.is_idle) or not self._may_request_above(height):
             return
         ready = {
             each.key: each for each in ahead if each.pacer.ready_ms <= host.now_ms or sync.is_waiting_for(each.key)
@@ -274,11 +270,8 @@ class SimplexExchange(BlockExchange):
         session.pacer.charge(limit, self._host.now_ms)
         self._host.send(session, WantChain(from_height, limit))
 
-    def timers_ms(self) -> Iterator[int | None]:
-        yield self._routes.due_ms
-        if self._block_fetcher:
-            yield self._block_fetcher.next_due_ms
-        yield self._sync_due_ms
+    def timers_ms(self) -> Iterable[int | None]:
+        return self._routes.due_ms, self._block_fetcher.next_due_ms if self._block_fetcher else None, self._sync_due_ms
 
     def on_connect(self, session: PeerSession) -> None:
         self._routes.on_connect(session)

@@ -58,8 +58,13 @@ class HeldBatch:
     received_ms: int
     received_height: int
     segments: tuple[ClientSegment, ...] = ()
+    digest: bytes = field(init=False, repr=False, compare=False)
+    size_bytes: int = field(init=False, repr=False, compare=False)
     _work: tuple[int, int] = field(default=(0, 0), init=False, repr=False, compare=False)
     _bytes_by_sender: Counter[Sender] | None = field(default=None, init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        self.digest, self.size_bytes = self.columns.digest, len(self.data)
 
     def bytes_by_sender(self) -> Counter[Sender]:
         """Return the bytes that each sender has in one of this node's batches. Do not modify the result."""
@@ -79,14 +84,6 @@ class HeldBatch:
         if self._work[0] != rules_version:
             self._work = rules_version, sum(self.columns.work(cost_tables(rules_version)))
         return self._work[1]
-
-    @property
-    def digest(self) -> bytes:
-        return self.columns.digest
-
-    @property
-    def size_bytes(self) -> int:
-        return len(self.data)
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,7 +105,7 @@ class Chain:
         current: Entry | None = entry
         while current is not None and current is not self.root:
             yield current
-            current = self.parent(current)
+            current = self._entries.get(current.block.header.parent)
 
     def finals_above(self, entry: Entry) -> Iterator[Entry]:
         """Yield an entry's final descendants, executed or not, oldest first."""
@@ -141,6 +141,8 @@ class Chain:
 
     def reorganisation_path(self, old: Entry, new: Entry) -> tuple[list[Entry], list[Entry]]:
         """Return the blocks that a move between two entries leaves, newest first, and joins, oldest first."""
+        if new.block.header.parent == old.id and new is not self.root:
+            return [], [new]
         joined = list(self.ancestry(new))
         on_new = {entry.id for entry in joined}
         left = []
@@ -158,13 +160,13 @@ class Chain:
 
     def needs_batch(self, digest: bytes) -> bool:
         """Return whether an accepted block above the root includes this batch."""
-        return any(entry.accepted for entry in self._entries_with(digest))
+        return digest in self._by_digest and any(entry.accepted for entry in self._entries_with(digest))
 
     def executed_digests(self, digests: frozenset[bytes]) -> set[bytes]:
         """Return the given digests that a block above the root has executed, or is executing."""
         return {
             digest
-            for digest in digests
+            for digest in self._by_digest.keys() & digests
             for entry in self._entries_with(digest)
             if entry.executing or entry.outcome is not None
         }
@@ -213,9 +215,8 @@ class Chain:
         assert entry.outcome is not None
         assert entry.block.header.parent == self.root.id
         self._change_count += 1
-        losers = [other for other in self.children(self.root) if other is not entry]
+        losers = [other for other in self._children.pop(self.root.id) if other is not entry]
         del self._entries[self.root.id]
-        del self._children[self.root.id]
         self.root = entry
         self._unindex(entry)
         while losers:

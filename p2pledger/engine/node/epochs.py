@@ -9,7 +9,7 @@ state. Only a restart replaces the set within an epoch (``primitives/chain/resta
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
@@ -26,10 +26,10 @@ class Epochs:
     """The epoch boundaries and validator sets of one network."""
 
     genesis: Genesis
+    has_single_epoch: bool = field(init=False)
 
-    @property
-    def has_single_epoch(self) -> bool:
-        return self.genesis.engine != "simplex"
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "has_single_epoch", self.genesis.engine != "simplex")
 
     def epoch_after(self, height: int) -> int:
         """Return the epoch of the next block after this height."""

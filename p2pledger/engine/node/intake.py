@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Set
-from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
@@ -53,6 +52,7 @@ from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord
 from p2pledger.primitives.chain.work import cost_tables
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.reasons import Reason
 

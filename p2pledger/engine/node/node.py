@@ -37,7 +37,7 @@ from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header, term_of
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.engine.ledger.parameters_in_force import parameters_and_terms
 from p2pledger.engine.node.archive import Archive, Recovery, read_if_intact
 from p2pledger.engine.node.attester import Attester
 from p2pledger.engine.node.chain import Entry
@@ -59,6 +59,7 @@ from p2pledger.engine.node.replay import replay
 from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.engine.node.skipped_time import SkippedTime
+from p2pledger.engine.node.timers import earliest_ms
 from p2pledger.engine.node.trials import Trials
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
@@ -195,7 +196,7 @@ class Node:
 
     @property
     def final_height(self) -> int:
-        return self.chain.root.block.header.height
+        return self.chain.root.block.height
 
     @property
     def trusted_height(self) -> int:
@@ -313,7 +314,7 @@ class Node:
         due_ms = self._next_task_ms(self._family.tip)
         if due_ms is not None and (at_ms := self.clock.to_steady_ms(self._family.tip, due_ms)) > self.out.now_ms:
             times.append(at_ms)  # later it is unfinished work, which has timers of its own
-        return min([time for time in times if time is not None], default=None)
+        return earliest_ms(times)
 
     def may_forward(self, batch: bytes) -> bool | None:
         """Return whether a batch may be forwarded, because an authorised maker signed it. None if this is unknown.
@@ -576,9 +577,9 @@ class Node:
         while moving:
             self.out.run_inline_jobs()
             moving = self._intake.close_batches()
-            self._try_restart()
-            self._try_execute()
-            moving |= self.out.run_inline_jobs()
+            if self._family.pending_restart is not None:
+                self._try_restart(self._family.pending_restart)
+            moving |= self._try_execute()
             moving |= self._try_finalise()
             moving |= self._try_next_epoch()
             moving |= self._try_validate_proposals()
@@ -614,6 +615,8 @@ class Node:
 
     def _try_validate_proposals(self) -> bool:
         """Give the engine the available verdicts on proposed blocks. Return whether there were any."""
+        if self._proposals.is_idle:
+            return False
         answered = False
         for verdict in self._proposals.collect_verdicts(self.out.now_ms, self._family.voting_view):
             block, reason = verdict.block, verdict.reason
@@ -660,9 +663,11 @@ class Node:
 
     # --- execution ------------------------------------------------------------------------------------------------
 
-    def _try_execute(self) -> None:
+    def _try_execute(self) -> bool:
+        """Start to execute the blocks that are ready. Return whether any job has run inline."""
         for entry in self.chain.executable_entries():
             self._execute(entry)
+        return self.out.run_inline_jobs()
 
     def _execute(self, entry: Entry) -> None:
         self._record_first_seen(entry)
@@ -683,15 +688,20 @@ class Node:
         if self.rules.halt_if_unsupported(header.protocol_version, block.height):
             entry.executing = True
             return
-        unheld = (digest for digest in block.digests if digest not in self.pool.open)
-        missing = [digest for digest in unheld if not self._intake.reopen_batch(digest)]
+        pool, reopen = self.pool.open, self._intake.reopen_batch
+        missing = [digest for digest in block.digests if digest not in pool and not reopen(digest)]
         if missing:
             # Who has accepted a block holds its batches; the proposer surely did.
             self._intake.request_batches(missing, (header.proposer,))
             return
         entry.executing = True
-        batches = [self.pool.open[digest] for digest in block.digests]
-        columns, size_bytes = [held.columns for held in batches], sum(held.size_bytes for held in batches)
+        columns, size_bytes, work, cost_us = [], 0, 0, 100
+        for digest in block.digests:
+            held = pool[digest]
+            columns.append(held.columns)
+            size_bytes += held.size_bytes
+            work += held.work_for_version(header.protocol_version)
+            cost_us += self.application.execution_us(held.columns)
         begun_ms = self.out.now_ms
         version, spec = parent.outcome.version, self._spec
         if self._faults.forget_undo:
@@ -724,12 +734,10 @@ class Node:
             self.out.trace_stage(Stage.EXECUTED, block.id, is_block=True)
             self._family.on_executed(entry)
 
-        cost_us = 100 + sum(map(self.application.execution_us, columns))
-        work = sum([held.work_for_version(header.protocol_version) for held in batches])
         due_ms = self._next_task_ms(parent)
         has_tasks = due_ms is not None and due_ms <= header.time_ms
         may_be_slow = begun_ms < self._slow_execution_until_ms or any(map(self.application.runs_programs, columns))
-        if has_tasks or work > _MAX_BOUNDED_WORK or (batches and may_be_slow):
+        if has_tasks or work > _MAX_BOUNDED_WORK or (columns and may_be_slow):
             self.out.schedule_job(self.time_execution(run), on_executed, cost_us=cost_us, kind=JobKind.UNBOUNDED)
         else:
             self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us, max_us=work)
@@ -754,10 +762,9 @@ class Node:
             self.out.log("warning" if fork.reverted else "info", "reorganisation", *fields, ("reason", reason))
         self.out.extend(self._progress_reporter.on_head_moved(left, joined, entry))
 
-    def _try_restart(self) -> None:
+    def _try_restart(self, restart: Restart) -> None:
         """Take the blocks of an accepted restart as final, once the chain has reached its base."""
-        restart = self._family.pending_restart
-        if restart is None or self.final_height < restart.base_height:
+        if self.final_height < restart.base_height:
             return
         entry = self.chain.get(restart.header.id)
         if entry is None or not entry.final:
@@ -798,32 +805,37 @@ class Node:
     def _finalise(self, entry: Entry) -> None:
         block, outcome = entry.block, entry.outcome
         assert outcome is not None
-        self.certified = (self.final_outcome, self.final_height)
-        if not any(ancestor is entry for ancestor in self.chain.ancestry(self.head.entry)):
+        before, head = self.final_outcome, self.head.entry
+        self.certified = (before, self.final_height)
+        if head is not entry and not any(ancestor is entry for ancestor in self.chain.ancestry(head)):
             self.move_head(entry, "the block is final")
         self.proposal_counts.on_finalised(self.chain.root, entry)
         self.chain.advance_root(entry)
         self._progress_reporter.on_finalised(entry)
         self._family.on_finalised(entry)
-        turns = self._validator_proofs.build_records(block.header, self.certified[0].version)
-        turns += self._validator_proofs.restart_records(self.genesis, block.height)
-        ref = consensus.BlockRef.of(block.header)
-        if ref.height > self._family.engine.final.height:
-            self.step_engine(consensus.FinalReached(ref))
+        turns = self._validator_proofs.build_records(block.header, before.version)
+        if self.genesis.restarts:
+            turns += self._validator_proofs.restart_records(self.genesis, block.height)
+        if block.height > self._family.engine.final.height:
+            self.step_engine(consensus.FinalReached(consensus.BlockRef.of(block.header)))
         records = (FinalRecord(block.height, block.id), ReceiptsRecord(block.height, block.id, outcome.codes))
         self.out.put(Persist((*records, *turns)))
         self.transactions_final += len(outcome)
         self.final_arrivals.append((block.height, self.out.now_ms))
         batches = [self.pool.open[digest].columns for digest in block.digests]
-        self.recent_streams.on_finalised(block, self.certified[0].version, outcome, batches)
+        self.recent_streams.on_finalised(block, before.version, outcome, batches)
         if self._on_final is not None:
-            self._on_final(block, self.certified[0].version, outcome, batches)
-        if held_since_ms := min((self.pool.open[digest].received_ms for digest in block.digests), default=0):
+            self._on_final(block, before.version, outcome, batches)
+        if batches and (held_since_ms := min([self.pool.open[digest].received_ms for digest in block.digests])):
             self.observe_finality((self.out.now_ms - held_since_ms) / 1_000)
         self._intake.on_finalised(entry)
-        self._adopt_parameters()
-        if self._has_seat and (
-            attestation := self._attester.on_finalised(entry, self.out.now_ms, self.clock.offset_ms)
+        parameters, terms = parameters_and_terms(outcome.version)
+        if parameters is not self.parameters or terms is not self._terms:
+            self._adopt_parameters()
+        if (
+            terms.elastic
+            and self._has_seat
+            and (attestation := self._attester.on_finalised(entry, self.out.now_ms, self.clock.offset_ms))
         ):
             self._intake.submit_own(attestation)
         if block.height % _CLEANUP_INTERVAL_BLOCKS == 0:
@@ -831,7 +843,7 @@ class Node:
 
     def _adopt_parameters(self) -> None:
         """Take timing and pool limits from the final state. Each block itself follows its parent's parameters."""
-        self.parameters = parameters_in_force(self.final_version)
+        self.parameters, self._terms = parameters_and_terms(self.final_version)
         self._family.adopt_parameters(self.parameters)
         self._intake.adopt_parameters(self.parameters, block_limits(self.final_version))
 
@@ -862,7 +874,8 @@ class Node:
         if len(self._engine_inputs) > 1:
             return
         while self._engine_inputs:
-            self._apply_engine_effects(self._family.engine.step(self._engine_inputs[0], self.out.now_ms))
+            if effects := self._family.engine.step(self._engine_inputs[0], self.out.now_ms):
+                self._apply_engine_effects(effects)
             self._engine_inputs.popleft()
 
     def _apply_engine_effects(self, effects: Sequence[consensus.Effect]) -> None:
@@ -870,12 +883,12 @@ class Node:
             self.is_dirty = True
         for effect in effects:
             match effect:
-                case consensus.Persist(records):
-                    self._add_persisted_blocks(records)
-                    self.proposal_counts.on_persisted(records, self.parameters.view_timeout_ms)
-                    self.out.put(Persist(records))
-                case consensus.SetTimer(at_ms):
-                    self._engine_timer_ms = at_ms
+                case consensus.Persist():
+                    self._add_persisted_blocks(effect.records)
+                    self.proposal_counts.on_persisted(effect.records, self.parameters.view_timeout_ms)
+                    self.out.put(Persist(effect.records))
+                case consensus.SetTimer():
+                    self._engine_timer_ms = effect.at_ms
                 case consensus.CheckBlock(block):
                     entry = self.chain.add(block)
                     if not self._proposals.is_ahead(block, self.out.now_ms):

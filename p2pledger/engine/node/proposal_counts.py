@@ -129,7 +129,7 @@ class ProposalCounts:
         for record in records:
             if isinstance(record, CertificateRecord) and record.kind == VoteKind.NOTARISE:
                 self._notarisation = record
-            elif isinstance(record, VoteRecord | CertificateRecord) and record.kind == VoteKind.NULLIFY:
+            elif isinstance(record, (VoteRecord, CertificateRecord)) and record.kind == VoteKind.NULLIFY:
                 was_present = isinstance(record, VoteRecord) or record.view == self._view
                 if was_present and (record.epoch, record.view) not in self._timeout_outcomes:
                     if len(self._timeout_outcomes) < _MAX_OBSERVATIONS:

@@ -17,9 +17,9 @@ execution or for batches. Each block gets exactly one, unless it becomes obsolet
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import chain
 from typing import Final
 
@@ -43,6 +43,7 @@ from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Proposals", "Verdict"]
 
@@ -92,9 +93,12 @@ def is_proposer_admitted(genesis: Genesis, proposer: bytes) -> bool:
 def find_batches_fault(block: Block, state: core.Version, batches: Sequence[HeldBatch]) -> str:
     """Return why a block on this state may not order these checked batches, or "" if it may."""
     version = block.header.protocol_version
-    if any(held.columns.rules_version > version for held in batches):
-        return "rules_not_in_force"
-    size_bytes, works = sum(held.size_bytes for held in batches), (held.work_for_version(version) for held in batches)
+    size_bytes = 0
+    for held in batches:
+        if held.columns.rules_version > version:
+            return "rules_not_in_force"
+        size_bytes += held.size_bytes
+    works = (held.work_for_version(version) for held in batches)
     return block_limits(state).exceeded_by(len(block.digests), size_bytes, works)
 
 
@@ -144,18 +148,19 @@ class Proposals:
         """Queue a block for a verdict. ``sender`` sent the block, and so holds its batches."""
         self._pending_checks[block.id] = _PendingCheck(block, sender)
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no block waits for a verdict."""
+        return not self._pending_checks
+
     def collect_verdicts(self, now_ms: int, view: int | None) -> list[Verdict]:
         """Return the verdicts that are available now. Answered and obsolete requests are removed.
 
         ``view`` is the current view, and blocks of earlier views are obsolete. It is None in the chain family, where a
         block needs a verdict as long as it is in the tree.
         """
-        if not self._pending_checks:
-            if self._absent_digests:
-                self._absent_digests.clear()
-            return []
         answers: list[Verdict] = []
-        wanting: Counter[bytes] = Counter()
+        wanting: defaultdict[bytes, int] = defaultdict(int)
         while len(self._pending_checks) > _MAX_PENDING_CHECKS and view is not None:
             oldest = self._pending_checks.pop_oldest()
             answers.append(Verdict(oldest.block, "too_many_open"))

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from itertools import takewhile
 from math import inf
@@ -25,6 +24,7 @@ from p2pledger.engine.node.effects import JobKind
 from p2pledger.engine.node.outbox import Outbox
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import decode_trusted, encode_trusted
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.history import WHOLE_BLOCK, BlockEntries, EventsAnswer, Position
 
 _KEEP_ACTIVE_MS: Final = 60_000
@@ -69,6 +69,7 @@ class RecentStreams:
         self._heights: dict[bytes, deque[int]] = {}
         """By stream, the blocks in which it has entries."""
         self.updated_streams: set[bytes] = set()
+        self._pending: deque[_PendingBlock] = deque()
         self._reset(final)
 
     def _reset(self, final: Block) -> None:
@@ -76,7 +77,7 @@ class RecentStreams:
         self._blocks = {final.height: _BlockEntries(final.id, 0, {}, {})}
         self._heights.clear()
         self.updated_streams.clear()
-        self._pending: deque[_PendingBlock] = deque()
+        self._pending.clear()
         self._entry_count = self._pending_transactions = 0
 
     def keep_active(self, now_ms: int) -> None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence, Set
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from itertools import chain
 from types import MappingProxyType
 from typing import Final
@@ -32,6 +32,7 @@ from p2pledger.engine.node.retention import retention_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import RuleNamesByIndex
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
 __all__ = ["NO_RULES"]

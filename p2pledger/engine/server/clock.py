@@ -29,11 +29,21 @@ class Clock:
     ``set_skew`` falsifies the machine's time, for fault injection and for development clusters.
     """
 
-    __slots__ = ("_base_ms", "_is_slewing_back", "_is_steady", "_last_read_ms", "_offset_ms", "_skew_ms", "_unix_time")
+    __slots__ = (
+        "_base_ms",
+        "_is_slewing_back",
+        "_is_steady",
+        "_last_read_ms",
+        "_offset_ms",
+        "_skew_ms",
+        "_trio_time",
+        "_unix_time",
+    )
 
     def __init__(self, unix_time: Callable[[], float] = time.time) -> None:
         self._unix_time = unix_time
-        self._last_read_ms = trio.current_time() * 1_000
+        self._trio_time = trio.lowlevel.current_clock().current_time
+        self._last_read_ms = self._trio_time() * 1_000
         self._base_ms = unix_time() * 1_000 - self._last_read_ms
         self._skew_ms = 0.0
         self._is_slewing_back = self._is_steady = False
@@ -60,7 +70,7 @@ class Clock:
         return int(self._unix_time() * 1_000 + self._skew_ms) if self._is_steady else self.now_ms()
 
     def exact_ms(self) -> float:
-        running_ms = trio.current_time() * 1_000
+        running_ms = self._trio_time() * 1_000
         now_ms = self._base_ms + running_ms
         if self._is_steady:
             return now_ms

@@ -40,7 +40,7 @@ from __future__ import annotations
 import json
 import os
 import time
-from contextlib import suppress
+from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any, Final
@@ -48,6 +48,7 @@ from typing import Any, Final
 import trio
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine import system
 from p2pledger.engine.directory.config import ServerConfig, parse_peers, write_config
 from p2pledger.engine.directory.validators_file import record_validators
 from p2pledger.engine.network.topology import LinkFaults
@@ -153,7 +154,7 @@ class _ControlledNode:
         self.open_requested.set()
 
     async def serve(self) -> None:
-        async with trio.open_nursery() as nursery:
+        async with AsyncExitStack() as stack, trio.open_nursery() as nursery:
 
             async def run(*, task_status: trio.TaskStatus[RunningServer]) -> None:
                 await serve(
@@ -176,7 +177,9 @@ class _ControlledNode:
             server = await nursery.start(run)
             self._server = server
             if isinstance(self._commands, trio.lowlevel.FdStream):
-                server.set_before_frames_hook(partial(self._read_commands_nowait, self._commands))
+                selector = stack.enter_context(closing(system.ReadSelector(1)))
+                selector.register(self._commands.fileno())
+                server.set_before_frames_hook(partial(self._read_commands_nowait, self._commands, selector))
             server.on_epoch = self._record_validators
             self._record_validators()
             self._reporter.report(port=server.port, pid=os.getpid())
@@ -217,14 +220,13 @@ class _ControlledNode:
                     self._run_buffered_commands()
         self._stop.set()
 
-    def _read_commands_nowait(self, commands: trio.lowlevel.FdStream) -> None:
+    def _read_commands_nowait(self, commands: trio.lowlevel.FdStream, selector: system.ReadSelector) -> None:
         """Execute the commands that have already arrived, since the task in ``read_commands`` may be
         scheduled after the driver.
         """
-        try:
-            self._unread += os.read(commands.fileno(), _PIPE_BYTES)
-        except OSError:  # The pipe is empty or closed.
-            pass
+        if selector.poll():  # A read that fails costs several times as much.
+            with suppress(OSError):  # The pipe is closed.
+                self._unread += os.read(commands.fileno(), _PIPE_BYTES)
         if self._unread:
             self._run_buffered_commands()
 

@@ -143,11 +143,6 @@ class _CommitGroup:
     has_final: bool = False
 
 
-def _size_bytes(record: Record) -> int:
-    data = getattr(record, "data", b"") or getattr(record, "codes", b"")
-    return len(data) + _EVENT_BYTES
-
-
 def _do_nothing() -> None:
     pass
 
@@ -210,6 +205,7 @@ class Driver:
         self._pre_trade_checks: list[Received] = []
         """The received pre-trade check requests, which are answered ahead of the other events in the inbox."""
         self._checking_until_s = -inf
+        self._expects_pre_trade_checks = False
         self._next_read_s = inf
         """When to read again between two steps."""
         self._unopened_sessions: set[int] = set()
@@ -250,6 +246,7 @@ class Driver:
         for event in events:
             if is_pre_trade_check(event.payload):
                 self._checking_until_s = perf_counter() + _EXPECT_CHECKS_S
+                self._expects_pre_trade_checks = True
                 if len(self._pre_trade_checks) < _MAX_CHECKS_AHEAD and event.session not in self._unopened_sessions:
                     self._pre_trade_checks.append(event)
                     continue
@@ -333,12 +330,12 @@ class Driver:
         scope's deadline is updated only when it is near. A busy node rarely updates it, and a node that becomes idle
         wakes once too early.
         """
-        armed_s = inf
+        armed_s, current_time = inf, trio.lowlevel.current_clock().current_time
         with trio.CancelScope() as scope:
             while not self._is_stopping:
                 self._workers.is_loop_busy = True
                 self._run_iteration()
-                now_s = trio.current_time()
+                now_s = current_time()
                 self._end_iteration(now_s)
                 if self._halt is not None or self._waiting_group.size_bytes > _UNSTORED_LIMIT_BYTES:
                     return
@@ -348,8 +345,11 @@ class Driver:
                     due_s = min(due_s, self._deferral_ends_s)
                 if self._timer_ms is not None:  # Looked at anew each time: the clock may have been set.
                     due_s = min(due_s, now_s + (self._timer_ms - self._clock.exact_ms()) / 1_000)
-                if due_s < armed_s - _TIMER_TOLERANCE_S or armed_s - now_s < min(due_s - now_s, _LAZY_COMMIT_S) / 2:
+                if due_s < armed_s - _TIMER_TOLERANCE_S:
                     scope.deadline = armed_s = due_s
+                elif armed_s - now_s < min(due_s - now_s, _LAZY_COMMIT_S) / 2:
+                    # The next commit deadline would only bring a later one forward again.
+                    scope.deadline = armed_s = min(due_s, now_s + _LAZY_COMMIT_S)
                 if self._inbox:
                     await trio.lowlevel.checkpoint()
                 else:
@@ -374,6 +374,7 @@ class Driver:
         """Process all queued events and their consequences, until the turn's time limit."""
         inbox, steps = self._inbox, self.steps
         self._began_s, self._began_cpu_s = perf_counter(), thread_time()
+        self._expects_pre_trade_checks = self._began_s < self._checking_until_s
         self._read_sockets()
         now_ms = self._now_ms()
         if self._timer_ms is not None and now_ms >= self._timer_ms:
@@ -382,12 +383,12 @@ class Driver:
         if not inbox and self.steps == steps:
             return
         has_time = self._step_inbox(now_ms)
-        while has_time and self._read_sockets():
+        while has_time and self._read_sockets_again():
             has_time = self._step_inbox(self._now_ms()) and not self._is_iteration_too_long()
         if 0 < len(self._unflushed_sessions) <= _MAX_EARLY_FLUSHES and not self._expects_pre_trade_checks:
             self._flush_free_sessions()  # The other validators can act on a certificate while this one does.
         while self._halt is None:
-            self._apply_effects(self._poll_peer(self._now_ms()), _NO_EVENT)
+            self._apply_effects(self._poll_peer(self._clock.now_ms()), _NO_EVENT)
             if not (inbox and has_time) or self._halt is not None:
                 return
             has_time = self._step_inbox(self._now_ms())
@@ -404,8 +405,6 @@ class Driver:
 
         False if no socket was ready.
         """
-        if self._poller.is_deferring and not self.holds_submissions():
-            self._end_deferral()
         was_ready = self._inbox_bytes <= _INBOX_LIMIT_BYTES and self._poller.poll()
         if self._pre_trade_checks:
             self._answer_pre_trade_checks()
@@ -418,9 +417,11 @@ class Driver:
         self._next_read_s = perf_counter() + _READ_INTERVAL_S if self._expects_pre_trade_checks else inf
         return was_ready
 
-    @property
-    def _expects_pre_trade_checks(self) -> bool:
-        return self._began_s < self._checking_until_s
+    def _read_sockets_again(self) -> bool:
+        """Like ``_read_sockets``, after steps that may have given the peer a use for submissions."""
+        if self._poller.is_deferring and not self.holds_submissions():
+            self._end_deferral()
+        return self._read_sockets()
 
     def _answer_pre_trade_checks(self) -> None:
         checks, self._pre_trade_checks = self._pre_trade_checks, []
@@ -435,8 +436,8 @@ class Driver:
         """Step the peer through the queued events. False if the turn has to end."""
         inbox = self._inbox
         while inbox:
-            if perf_counter() >= self._next_read_s:
-                self._read_sockets()
+            if self._expects_pre_trade_checks and perf_counter() >= self._next_read_s:
+                self._read_sockets_again()
                 now_ms = self._now_ms()
             event = inbox.popleft()
             self._inbox_bytes -= _EVENT_BYTES
@@ -557,9 +558,10 @@ class Driver:
             self._on_records_queued(records)
             waiting = self._waiting_group
             waiting.records += records
-            waiting.size_bytes += sum(map(_size_bytes, records))
             waiting.is_urgent = waiting.is_urgent or must_be_durable(records)
-            waiting.has_final = waiting.has_final or FinalRecord in map(type, records)
+            for record in records:
+                waiting.size_bytes += _EVENT_BYTES + len(getattr(record, "data", b"") or getattr(record, "codes", b""))
+                waiting.has_final |= type(record) is FinalRecord
 
     def _begin_commit(self) -> None:
         """Commit the waiting records inline, or hand them to the thread, which must be free."""
@@ -604,7 +606,7 @@ class Driver:
 
     def peer_budget_us(self, usual_us: int) -> int:
         """Return how long the peer may spend on its own jobs in one poll. They delay pre-trade checks too."""
-        if self._began_s < self._checking_until_s:
+        if self._expects_pre_trade_checks:
             return min(usual_us, _INLINE_WHILE_CHECKING_US)
         return SHARED_CORE_INLINE_US if self.shares_core and usual_us else usual_us
 

@@ -81,7 +81,10 @@ class TimedKeypair(Keypair):
 
     def __init__(self, keypair: Keypair, histogram: Histogram) -> None:
         super().__init__(keypair.public_key, keypair.seed + keypair.public_key)
-        self._sign = histogram.timed(keypair.sign)
+        self._sign, self._histogram = keypair.sign, histogram
 
     def sign(self, message: bytes) -> bytes:
-        return self._sign(message)
+        began_s = perf_counter()
+        signature = self._sign(message)
+        self._histogram.observe(perf_counter() - began_s)
+        return signature

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from time import monotonic
 from typing import Final
 
 import trio
@@ -56,6 +57,7 @@ class NodeServer:
         self._peer = peer = as_standard_peer(node.peer)
         self._readiness = Readiness(node.genesis, node.keypair.public_key, _is_alone(node), config.degree)
         self._ready = trio.Event()
+        self._is_starting = True
         self._writes_polled_at = (-1, 0)
         self._operator_services = None
         if peer is not None:
@@ -72,12 +74,24 @@ class NodeServer:
             self._max_inline_us = peer.node.inline_us
             self._epoch = peer.node.validators.epoch
         self._timings = TimingsWriter(config.directory, node.clock.unix_ms)
-        self._driver = Driver(
+        self._sessions = Sessions(
+            LocalIdentity(node.genesis.hash, node.keypair, VALIDATOR if _may_produce(node) else OBSERVER, config.name),
+            NodeCertificate.fresh(),
+            admit=node.peer.admit,
+            guest_of=getattr(node.peer, "guest_of", lambda identity: b""),  # A peer from ``make_peer`` may lack it.
+            deliver=lambda events: self._driver.deliver(events),
+            log=journal.write,
+            clock_us=None if tracer is None else clock_us,
+            queue_limit_bytes=config.session_queue_bytes,
+            max_sessions=config.max_sessions,
+            max_sessions_per_address=config.max_sessions_per_address,
+        )
+        self._driver: Driver = Driver(
             node.peer,
             clock=node.clock,
             commit=node.latencies.disk_sync.timed(node.store.append),
             send=lambda effect: self._sessions.send(effect.session, effect.payload, bulk=effect.bulk),
-            flush=lambda session: self._sessions.flush(session),
+            flush=self._sessions.flush,
             dial=lambda effect: self._sessions.dial(effect.host, effect.port),
             disconnect=lambda effect: self._sessions.end(effect.session, effect.code, effect.sentence),
             log=journal.write,
@@ -96,18 +110,6 @@ class NodeServer:
         self._spare_cores = SpareCores(processor_count(), self._on_spare_cores)
         self._on_spare_cores(self._spare_cores.count)
         self._share_cores(config.peer_addresses)
-        self._sessions: Sessions = Sessions(
-            LocalIdentity(node.genesis.hash, node.keypair, VALIDATOR if _may_produce(node) else OBSERVER, config.name),
-            NodeCertificate.fresh(),
-            admit=node.peer.admit,
-            guest_of=getattr(node.peer, "guest_of", lambda identity: b""),  # A peer from ``make_peer`` may lack it.
-            deliver=self._driver.deliver,
-            log=journal.write,
-            clock_us=None if tracer is None else clock_us,
-            queue_limit_bytes=config.session_queue_bytes,
-            max_sessions=config.max_sessions,
-            max_sessions_per_address=config.max_sessions_per_address,
-        )
         self._sessions.poll_with(poller, self._driver.enqueue_frames)
         if node.shaper.is_needed:
             self._sessions.shape_links(node.shaper.link_of)
@@ -216,14 +218,14 @@ class NodeServer:
         self._timings.record_times(records)
 
     def _after_event(self, event: Event) -> None:
-        if not self._ready.is_set():
+        if self._is_starting:
             self._readiness.on_event(event)
 
     def _after_steps(self) -> None:
         """Act on the peer's new state, once for each wake-up of the driver."""
         node, peer = self._node, self._peer
         # The schedules read the CPU clock, a slow system call. Once for each block and tenth of a second is enough.
-        moment = node.peer.final_height, int(10 * trio.current_time())
+        moment = node.peer.final_height, int(10 * monotonic())
         node.after_steps(self._nursery, polls_writes=moment != self._writes_polled_at)
         self._writes_polled_at = moment
         if not node.store.may_vote:
@@ -235,7 +237,8 @@ class NodeServer:
             if validators.epoch != self._epoch:
                 self._epoch = validators.epoch
                 self._running.on_epoch()
-        if not self._ready.is_set() and self._readiness.has_enough_peers and not node.peer.status().catching_up:
+        if self._is_starting and self._readiness.has_enough_peers and not node.peer.status().catching_up:
+            self._is_starting = False
             self._ready.set()
             node.journal.write("info", "ready", (("height", node.peer.final_height),))
 

@@ -74,7 +74,10 @@ class RetainingArchive(StoreArchive, Retention):
         return None
 
     def batch(self, digest: bytes) -> bytes | None:
-        return self._read(partial(super().batch, digest), "batch", digest)
+        try:
+            return super().batch(digest)
+        except (DamagedStore, StorageFailed) as error:
+            raise self._on_damage("batch", digest) from error
 
     def final_block(self, height: int) -> bytes | None:
         return self._read_retained(super().final_block, height)
@@ -101,6 +104,8 @@ class RetainingArchive(StoreArchive, Retention):
         return self._store.proved_epoch()
 
     def is_pruned(self, digest: bytes) -> bool:
+        if not self._store.anchor_height:
+            return False
         return bool(self._read_or_none(partial(self._store.is_pruned, digest), "batch", digest))
 
     def validator_proof(self, epoch: int) -> bytes | None:

@@ -121,14 +121,12 @@ class Block:
     header: Header
     digests: tuple[bytes, ...]
     seal: bytes = b""
+    id: bytes = field(init=False, repr=False, compare=False)
+    height: int = field(init=False, repr=False, compare=False)
 
-    @property
-    def id(self) -> bytes:
-        return self.header.id
-
-    @property
-    def height(self) -> int:
-        return self.header.height
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "id", self.header.id)
+        object.__setattr__(self, "height", self.header.height)
 
     def encode(self) -> bytes:
         return encode((self.header.values(), self.digests, self.seal))

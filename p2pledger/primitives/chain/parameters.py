@@ -264,16 +264,18 @@ def reject_vote_only_parameters(names: Iterable[str]) -> None:
             )
 
 
-@lru_cache(maxsize=16)
 def limits_of(parameters: Parameters) -> core.Limits:
     """Return the limits that the core applies when it scans a batch, derived from the network's parameters."""
-    return core.Limits(
+    return _make_limits(
         max_transactions=parameters.max_batch_bytes // 128,
         max_operations=parameters.max_operations,
         max_signatures=parameters.max_signatures,
         max_transaction_bytes=parameters.max_transaction_bytes,
         max_batch_signatures=parameters.max_batch_signatures,
     )
+
+
+_make_limits: Final = lru_cache(maxsize=16)(core.Limits)
 
 
 add_released_names(__name__)

@@ -126,7 +126,7 @@ class DeletionRecord(Record):
 
 def must_be_durable(records: Iterable[Record]) -> bool:
     """Return whether later messages must wait until these records are durable."""
-    return any(isinstance(record, VoteRecord) for record in records)
+    return VoteRecord in map(type, records)
 
 
 add_released_names(__name__)

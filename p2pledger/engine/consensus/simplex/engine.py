@@ -501,7 +501,7 @@ class Simplex(Engine):
 
     def _try_end_epoch(self) -> bool:
         """[D] End the epoch if its last block is final. Nothing more is signed in it."""
-        if self._last_height is None or self.final.height < self._last_height:
+        if self._last_height is None or self._tree.final.height < self._last_height:
             return False
         self._ended = True
         self._out.append(EpochEnded(self.final, self._closing_blocks))
@@ -892,7 +892,7 @@ class Simplex(Engine):
                 tree.advance_final(ref, final)
                 self._out.append(Finalised(ref, final))
                 return True
-        for view in sorted(self._unlinked_certificates):
+        for view in sorted(self._unlinked_certificates) if self._unlinked_certificates else ():
             if self._link_block(self._unlinked_certificates[view]):
                 del self._unlinked_certificates[view]
                 return True

@@ -7,13 +7,13 @@ certified block with a missing ancestor waits until the ancestor has been fetche
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from dataclasses import dataclass
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord
 from p2pledger.primitives.chain.votes import Certificate
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Tree"]
 

@@ -118,8 +118,8 @@ class Session:
         """
         self._departed_us = 0
         """When the last bytes put on the link have departed, and the next may start."""
-        self.on_frame_queued: Callable[[Session], None] = Session._wake_writer
-        """Called when a frame enters an empty queue. It must arrange for ``write_nowait`` to be called soon."""
+        self.on_frame_queued: Callable[[Session], None] | None = Session._wake_writer
+        """Called when a frame enters an empty queue. It, or else the sender, must have ``write_nowait`` called soon."""
         self.clock_us: Callable[[], int] | None = None
         """The clock for arrival times, when tracing."""
         self.first_byte_times_us: list[int] = []
@@ -161,7 +161,7 @@ class Session:
             return False
         self._queue.append(frame or encode_frame(payload))
         self._queued_bytes += size_bytes
-        if len(self._queue) == 1:
+        if self.on_frame_queued is not None and len(self._queue) == 1:
             self.on_frame_queued(self)
         return True
 

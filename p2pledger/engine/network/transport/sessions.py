@@ -285,8 +285,6 @@ class Sessions:
             self._nursery.cancel_scope.cancel()
 
     def _schedule_flush(self, session: Session) -> None:
-        if self._polled is not None:
-            return
         if not self._to_flush:
             self._idle_writer.unpark_all()
         self._to_flush.append(session)
@@ -449,7 +447,7 @@ class Sessions:
             number = next(self._numbers)
             self._sessions[number] = session
             session.clock_us = self._clock_us
-            session.on_frame_queued = self._schedule_flush
+            session.on_frame_queued = self._schedule_flush if self._polled is None else None
             if self._link_of is not None:
                 self._shape_session(session)
             try:
