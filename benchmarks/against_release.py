@@ -79,9 +79,9 @@ HELD: Final = "held (1) or not (0)"
 PRETRADE: Final = "p99 of pre-trade checks (ms)"
 FOUNDED: Final = {name: getattr(Parameters(), name) for name in ("block_interval_ms", "batch_delay_ms")}
 """The pace of a founded network. A local cluster has a shorter block interval."""
-_CONTINENTS: Final = ("frankfurt", "virginia", "singapore")
+CONTINENTS: Final = ("frankfurt", "virginia", "singapore")
 _WARMUP_S: Final = 2.0
-_TRADE_BYTES: Final = 457
+TRADE_BYTES: Final = 457
 """The mean size of a trade of the default workload, which CometBFT's transactions are given."""
 _RUN_WITHIN_S: Final = 180.0
 _DEFAULTS_PROGRAM: Final = """
@@ -351,7 +351,7 @@ def measurements_of(side: Side, plan: Mapping[str, Any], options: argparse.Names
             partial(market, side, rate, options.investors, long, searches=options.search),
         )
     yield "retries", "overload with retries", partial(retries, side, options.retries, long)
-    distant = {**plan, "network": placed(in_regions(_CONTINENTS), validator_names(4)).to_manifest()}
+    distant = {**plan, "network": placed(in_regions(CONTINENTS), validator_names(4)).to_manifest()}
     yield "continents", "three continents", partial(latency, side.run, options.light, distant, "continents: ")
     adapted = {**plan, "warmup_s": options.adapt, "seconds": options.adapt + options.seconds - options.warmup}
     for fault in options.faults:
@@ -382,7 +382,7 @@ def round_of(
 
 
 def cometbft_run(programs: Path, plan: Mapping[str, Any]) -> dict[str, Any]:
-    return peer_cometbft.cometbft_run(peer_cometbft.SETTINGS[PEER], Plan(**plan), _TRADE_BYTES, programs)
+    return peer_cometbft.cometbft_run(peer_cometbft.SETTINGS[PEER], Plan(**plan), TRADE_BYTES, programs)
 
 
 def ratios_of(rounds: Mapping[str, Sequence[Figures]]) -> list[dict[str, Any]]:

@@ -46,6 +46,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import trio
+from peer_links import Delays, Links
 from replicated_store import WRITE_BYTES, store_run
 
 from p2pledger.cli.output import listing, say
@@ -127,7 +128,11 @@ def free_ports(count: int) -> list[int]:
 
 @contextmanager
 def validators(
-    count: int, settings: Mapping[str, str], programs: Path, application: Sequence[str | Path] = ()
+    count: int,
+    settings: Mapping[str, str],
+    programs: Path,
+    application: Sequence[str | Path] = (),
+    links: Links | None = None,
 ) -> Iterator[tuple[list[int], list[str]]]:
     """Process ids of a new network, and where its nodes listen for clients.
 
@@ -138,20 +143,20 @@ def validators(
         _told(program, "testnet", "--v", str(count), "--o", folder, "--populate-persistent-peers=false")
         homes = [Path(folder) / f"node{number}" for number in range(count)]
         ports = free_ports(2 * count)
-        peers = [
-            f"{_told(program, 'show-node-id', '--home', home)}@127.0.0.1:{port}"
-            for home, port in zip(homes, ports[:count], strict=True)
-        ]
+        node_ids = [_told(program, "show-node-id", "--home", home) for home in homes]
+        routes = (links or Links()).start(ports[:count])
         nodes: dict[Path, Launch] = {}
         servers: dict[Path, Launch] = {}
         for number, home in enumerate(homes):
             if application:
                 (home / "abci").mkdir()
                 servers[home / "abci"] = [*application, home / "abci/socket"], {}
+            peers = [f"{node_id}@127.0.0.1:{port}" for node_id, port in zip(node_ids, routes[number], strict=True)]
             options = {
                 "proxy_app": f"unix://{home}/abci/socket" if application else "persistent_kvstore",
                 "p2p.laddr": f"tcp://127.0.0.1:{ports[number]}",
                 "p2p.persistent_peers": ",".join(peers[:number] + peers[number + 1 :]),
+                "p2p.pex": "false",  # Peers would learn each other's own ports, and bypass the links.
                 "rpc.laddr": f"tcp://127.0.0.1:{ports[count + number]}",
                 **settings,
             }
@@ -205,19 +210,25 @@ def _tied_and_ahead() -> None:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
 
 
-def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int, programs: Path) -> dict[str, Any]:
+def cometbft_run(
+    settings: Mapping[str, str], plan: Plan, size_bytes: int, programs: Path, delays_ms: Delays = ()
+) -> dict[str, Any]:
     """One run, with the values that ``p2pledger bench finality`` makes its rows from."""
-    with validators(plan.validators, settings, programs) as (pids, addresses):
-        return run_client(programs / "peer_cometbft", plan, size_bytes, pids, addresses)
+    with Links(delays_ms) as links, validators(plan.validators, settings, programs, links=links) as (pids, addresses):
+        return run_client(programs / "peer_cometbft", plan, size_bytes, pids, addresses) | {"links": links.stop()}
 
 
 def run_client(
     program: Path, plan: Plan, size_bytes: int, pids: list[int], addresses: list[str], transactions: Sequence[str] = ()
 ) -> dict[str, Any]:
-    """Load running nodes through a client with the interface of ``peers/cometbft/main.go``, and return the run."""
+    """Load running nodes through a client with the interface of ``peers/cometbft/main.go``, and return the run.
+
+    As in our runs, the first ``plan.gateways`` nodes get the transactions in turn.
+    """
     moments = plan.moments()
     with ExitStack() as stack:
-        work = {"nodes": addresses, "moments_s": moments, "size_bytes": size_bytes, "limit_s": plan.limit_s}
+        work = {"nodes": addresses[: plan.gateways], "unloaded_nodes": addresses[plan.gateways :]}
+        work |= {"moments_s": moments, "size_bytes": size_bytes, "limit_s": plan.limit_s}
         if transactions:
             work["transactions"] = transactions
         command, pipe = [program], subprocess.PIPE

@@ -24,7 +24,7 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     sync::{mpsc, oneshot},
-    time::{Duration, Instant, interval},
+    time::{Duration, Instant, interval, sleep_until},
 };
 
 pub const GENESIS: Digest = Digest([0; 32]);
@@ -111,6 +111,8 @@ pub struct Application<S> {
     block_sender: S,
     transaction_sender: S,
     stable_leader: Option<PublicKey>,
+    next_proposal: Instant,
+    is_pacing: bool,
     pool: BTreeMap<u64, Vec<u8>>,
     blocks: HashMap<Digest, Block>,
     final_ids: HashSet<u64>,
@@ -120,13 +122,21 @@ pub struct Application<S> {
 }
 
 impl<S: Sender<PublicKey = PublicKey>> Application<S> {
-    pub fn new(config: Config, key: PublicKey, block_sender: S, transaction_sender: S) -> Self {
+    pub fn new(
+        config: Config,
+        key: PublicKey,
+        stable_leader: Option<PublicKey>,
+        block_sender: S,
+        transaction_sender: S,
+    ) -> Self {
         Self {
             config,
             key,
             block_sender,
             transaction_sender,
-            stable_leader: None,
+            stable_leader,
+            next_proposal: Instant::now(),
+            is_pacing: false,
             pool: BTreeMap::new(),
             blocks: HashMap::new(),
             final_ids: HashSet::new(),
@@ -160,8 +170,10 @@ impl<S: Sender<PublicKey = PublicKey>> Application<S> {
                     self.forward(input.drain(..whole).collect());
                 }
                 request = requests.recv() => waiting.insert(0, request.expect("the engine stopped")),
+                _ = sleep_until(self.next_proposal), if self.is_pacing => {}
                 _ = idle_timer.tick() => {}
             }
+            self.is_pacing = false;
             // The newest request is first, since a finalization may release a proposal.
             waiting = waiting.into_iter().filter_map(|request| self.answer(request)).collect();
             if client.write_all(&self.to_client).await.is_err() {
@@ -175,10 +187,9 @@ impl<S: Sender<PublicKey = PublicKey>> Application<S> {
     /// Returns the request if it must wait for a block or a transaction.
     fn answer(&mut self, request: Request) -> Option<Request> {
         if let Request::Propose(context, ..) | Request::Verify(context, ..) = &request
-            && self.config.stable_leader
+            && let Some(leader) = &self.stable_leader
         {
             // A new leader would lack the forwarded transactions.
-            let leader = self.stable_leader.get_or_insert_with(|| context.leader.clone());
             assert!(*leader == context.leader, "the stable leader timed out");
         }
         match request {
@@ -254,6 +265,10 @@ impl<S: Sender<PublicKey = PublicKey>> Application<S> {
         if may_wait && self.config.wait_for_parent && !chain.is_empty() {
             return None;
         }
+        if Instant::now() < self.next_proposal {
+            self.is_pacing = true;
+            return None;
+        }
         let ordered: HashSet<u64> = chain.iter().flat_map(|digest| self.transaction_ids(digest)).collect();
         let mut bytes = [&context.view().get().to_be_bytes()[..], &context.parent.1.0[..]].concat();
         let room = (MAX_MESSAGE_BYTES - HEADER_BYTES) / self.config.size_bytes;
@@ -263,6 +278,7 @@ impl<S: Sender<PublicKey = PublicKey>> Application<S> {
         if may_wait && bytes.len() == HEADER_BYTES {
             return None;
         }
+        self.next_proposal = Instant::now() + Duration::from_millis(self.config.interval_ms);
         let bytes = IoBuf::from(bytes);
         self.block_sender.send(Recipients::All, bytes.clone(), true);
         Some(self.hold_block(bytes))

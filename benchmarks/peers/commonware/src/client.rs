@@ -17,6 +17,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(serde::Deserialize)]
 pub struct Plan {
     nodes: Vec<SocketAddr>,
+    /// Validators that get no transactions. Their blocks are compared too.
+    unloaded_nodes: Vec<SocketAddr>,
     moments_s: Vec<f64>,
     size_bytes: usize,
     limit_s: f64,
@@ -32,7 +34,11 @@ pub fn run(plan: Plan) {
     let (count, nodes) = (plan.moments_s.len(), plan.nodes.len());
     let mut transactions = vec![0; count * plan.size_bytes];
     File::open("/dev/urandom").unwrap().read_exact(&mut transactions).unwrap();
-    let mut sessions: Vec<_> = plan.nodes.iter().map(connect).collect();
+    let mut sessions: Vec<_> = plan.nodes.iter().chain(&plan.unloaded_nodes).map(connect).collect();
+    // The validators start together, or the first would time out while the last still connects to its peers.
+    for session in &mut sessions {
+        session.write_all(&[0]).expect("a validator has ended");
+    }
     for session in &sessions {
         session.peek(&mut [0]).expect("the validators make no blocks");
     }

@@ -7,18 +7,23 @@ use commonware_consensus::{
 };
 use commonware_cryptography::{ChaCha20Poly1305, Sha256, Signer as _, ed25519::PrivateKey};
 use commonware_p2p::{
-    Manager as _, Recipients, Sender as _,
-    authenticated::{discovery, peer_set_limit},
+    Address, AddressableManager as _, Ingress, Recipients, Sender as _,
+    authenticated::{lookup, peer_set_limit},
 };
 use commonware_runtime::{Quota, Runner as _, Spawner as _, Supervisor as _, buffer::paged, tokio as runtime};
 use commonware_stream::{cups, sake};
-use commonware_utils::{NZDuration, NZU32, NZUsize, ordered::Set};
+use commonware_utils::{
+    NZDuration, NZU32, NZUsize, hostname,
+    ordered::{Map, Set},
+};
 use std::{net::SocketAddr, time::Duration};
+use tokio::io::AsyncReadExt as _;
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     index: usize,
+    /// Where this validator dials each of the others. Its own entry is where it listens.
     peers: Vec<SocketAddr>,
     client: SocketAddr,
     folder: String,
@@ -27,19 +32,38 @@ pub struct Config {
     /// The number of final views that stay in the journal, each in its own file.
     retained_views: u64,
     /// One leader serves until it fails. Otherwise each view has another.
-    pub stable_leader: bool,
+    stable_leader: bool,
+    /// The index of the first leader.
+    leader: usize,
     /// How far a stable leader may run ahead. Above zero, rotating leaders use the pipelined handoff.
     pub optimistic_views: u64,
     /// How long a leader waits for a transaction before it proposes an empty block.
     pub idle_ms: u64,
     /// A leader also waits until the parent is final, for at most `idle_ms`.
     pub wait_for_parent: bool,
+    /// The shortest time between two proposals of one leader. It keeps a pipelining leader from exhausting the cores.
+    pub interval_ms: u64,
 }
 
 pub fn run(config: Config) {
     let seconds = Duration::from_secs;
-    let signer = PrivateKey::from_seed(config.index as u64);
-    let key = |index: usize| PrivateKey::from_seed(index as u64).public_key();
+    // Validators lead in the order of their keys, beginning with the second.
+    let mut signers: Vec<_> = (0..config.peers.len() as u64).map(PrivateKey::from_seed).collect();
+    signers.sort_by_key(|signer| signer.public_key());
+    signers.rotate_left(1);
+    signers.rotate_right(config.leader);
+    let signer = signers[config.index].clone();
+    let key = |index: usize| signers[index].public_key();
+    let stable_leader = config.stable_leader.then(|| key(config.leader));
+    // Two distant validators that dial each other keep refusing each other, so only the later one dials. The earlier
+    // one knows it by a host name, and is forbidden to use names.
+    let address = |index: usize| match config.peers[index] {
+        peer if index <= config.index => Address::from(peer),
+        egress => {
+            Address::Asymmetric { ingress: Ingress::Dns { host: hostname!("localhost"), port: egress.port() }, egress }
+        }
+    };
+    let addresses = Map::from_iter_dedup((0..config.peers.len()).map(|index| (key(index), address(index))));
     let validators = Set::from_iter_dedup((0..config.peers.len()).map(key));
     let handshake = sake::Sake {
         signer: signer.clone(),
@@ -47,25 +71,25 @@ pub fn run(config: Config) {
         max_handshake_age: seconds(10),
         version: sake::Version::V1,
     };
-    let mut links = discovery::Config::local(
+    let mut links = lookup::Config::local(
         cups::Cups::<_, ChaCha20Poly1305>::new(handshake, cups::Version::V1),
         b"peer_commonware_p2p",
         config.peers[config.index],
-        config.peers[config.index],
-        (0..config.index).map(|index| (key(index), config.peers[index].into())).collect(),
         peer_set_limit(&validators, &signer.public_key()),
         MAX_MESSAGE_BYTES as u32,
         NZUsize!(1024),
     );
+    links.allow_dns = false;
     links.dial_frequency = Duration::from_millis(100);
+    links.peer_connection_cooldown = Duration::from_millis(250);
     let mut elector = RoundRobin::<Sha256>::default();
     if config.stable_leader {
         elector = elector.with_term(TermLength::MAX, seconds(20), ViewDelta::new(config.optimistic_views));
     }
     let options = runtime::Config::new().with_storage_directory(&config.folder).with_worker_threads(config.threads);
     runtime::Runner::new(options).start(async |context| {
-        let (mut network, mut oracle) = discovery::Network::new(context.child("network"), links);
-        oracle.track(0, validators.clone());
+        let (mut network, mut oracle) = lookup::Network::new(context.child("network"), links);
+        oracle.track(0, addresses);
         // No run comes near this rate. The burst sets the size of the queues.
         let quota = Quota::per_second(NZU32!(1_000_000)).allow_burst(NZU32!(1024));
         let [votes, certificates, resolver, blocks, mut transactions] =
@@ -76,8 +100,9 @@ pub fn run(config: Config) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let listener = tokio::net::TcpListener::bind(config.client).await.expect("cannot listen");
-        let (client, _) = listener.accept().await.unwrap();
+        let (mut client, _) = listener.accept().await.unwrap();
         client.set_nodelay(true).unwrap();
+        client.read_u8().await.expect("the client left before the start");
 
         let (sender, requests) = tokio::sync::mpsc::channel(1024);
         let mailbox = Mailbox(sender);
@@ -108,7 +133,7 @@ pub fn run(config: Config) {
             track_historical_votes: false,
         };
         simplex::Engine::new(context.child("engine"), engine).start(votes, certificates, resolver);
-        let application = Application::new(config, signer.public_key(), blocks.0, transactions.0);
+        let application = Application::new(config, signer.public_key(), stable_leader, blocks.0, transactions.0);
         // As a task it shares the engine's threads, which saves a wake-up for each request.
         let task = context.child("application").spawn(|_| application.run(requests, blocks.1, transactions.1, client));
         task.await.unwrap();
