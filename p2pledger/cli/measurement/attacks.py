@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.measurement.bench_options import benchmark_command
+from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import emit, say
-from p2pledger.cli.shared.fitting import table, wrap
+from p2pledger.cli.shared.fitting import wrap
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:

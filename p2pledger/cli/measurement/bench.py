@@ -33,9 +33,10 @@ from p2pledger.cli.measurement.bench_options import (
     tell,
     workload_or_application,
 )
+from p2pledger.cli.measurement.tables import listing, table
 from p2pledger.cli.options import ApplicationOption, JsonOption
 from p2pledger.cli.output import emit, say
-from p2pledger.cli.shared.fitting import listing, table, wrap
+from p2pledger.cli.shared.fitting import wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:

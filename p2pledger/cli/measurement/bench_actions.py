@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 
+from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.output import emit
-from p2pledger.cli.shared.fitting import table
 from p2pledger.lab.bench.holders_cluster import ActionRun
 from p2pledger.lab.bench.register import Action
 from p2pledger.primitives.errors import InvalidInput

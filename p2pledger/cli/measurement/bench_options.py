@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-import textwrap
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -14,8 +13,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Self, TypeVar
 
 import typer
 
+from p2pledger.cli.measurement.tables import rows_text, table_width
 from p2pledger.cli.output import command, counted, root_cause, say
-from p2pledger.cli.shared.fitting import table, wrap
+from p2pledger.cli.shared.fitting import wrap
 from p2pledger.engine.interruption import discard_stalled_output
 from p2pledger.lab.bench.interruption import interrupt_on_sigterm
 from p2pledger.primitives.errors import InvalidInput
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 
 __all__ = ["NetworkOption", "OutOption", "Watched", "folder_of", "read_network", "show", "tell"]
 
-_TITLE_WIDTH = 14
-"""The characters per line of a column title. Long titles wrap, so that a row fits a terminal."""
 _TITLES = {
     "stages": "Where the time of a trade goes",
     "outcomes": "Transactions by outcome",
@@ -168,7 +166,7 @@ def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> R
         if isinstance(root_cause(error), KeyboardInterrupt):
             with suppress(InvalidInput):  # The folder may not exist yet.
                 if (results := Results.open(folder)).rows:
-                    say(f"{_PARTIAL}\n{_rows_text(results.rows)}")
+                    say(f"{_PARTIAL}\n{rows_text(results.rows, results.kind)}")
                 if results.rows or any(results.runs()):
                     say(f"the runs so far are in {folder}")
                     write_report(with_warning(results))
@@ -261,15 +259,11 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
         values = {"schema": schema, "folder": str(results.folder), "note": results.note, "machine": machine}
         print(json.dumps({**values, **results.summary, "rows": results.rows}, ensure_ascii=False), flush=True)
         return is_correct
-    print(wrap(results.note))
+    print(wrap(results.note, table_width()))
     if results.rows:
-        print(_rows_text(results.rows))
-    if any(row.get("saturated") and row.get("p50_ms", 0) is None for row in results.rows):
-        say(
-            wrap(
-                "A row has no latencies if the generator sent its load too late. Use an idle machine, or a lower rate."
-            )
-        )
+        print(rows_text(results.rows, results.kind))
+    if any(row.get("withheld") for row in results.rows):
+        say(wrap("The generator sent some orders late. Use an idle machine, a longer run, or a lower rate."))
     summary = dict(results.summary) if with_summary else {}
     summary.pop("missing_generators", None)  # The note names them.
     if all(line["outcome"] == "committed" for line in summary.get("outcomes", ())):
@@ -293,17 +287,8 @@ def _summary_sections(summary: Mapping[str, Any]) -> Iterator[str]:
             ]
         if isinstance(rows, list | tuple) and all(isinstance(each, Mapping) for each in rows):
             if rows:
-                yield f"{_TITLES.get(name, heading(name).capitalize())}:\n{_rows_text(rows)}"
+                yield f"{_TITLES.get(name, heading(name).capitalize())}:\n{rows_text(rows)}"
         elif value is not None:
             figures.append(f"{heading(name)}: {figure_text(summary, name)}")
     if figures:
-        yield wrap("\n".join(figures))
-
-
-def _rows_text(rows: Sequence[Mapping[str, Any]]) -> str:
-    from p2pledger.lab.bench.headings import TEXTS, cell_text, heading, telling_columns
-
-    shown = telling_columns(rows)
-    titles = [textwrap.fill(heading(name), _TITLE_WIDTH) for name in shown]
-    cells = [[cell_text(row, name) for name in shown] for row in rows]
-    return table(titles, cells, right=[title for title, name in zip(titles, shown, strict=True) if name not in TEXTS])
+        yield wrap("\n".join(figures), table_width())

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.measurement.bench_options import ResultsArgument
+from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say
-from p2pledger.cli.shared.fitting import table
 from p2pledger.lab.bench.significance import DRIFT
 
 if TYPE_CHECKING:

@@ -16,9 +16,10 @@ from p2pledger.cli.measurement.bench_options import (
     read_network,
     read_plan,
 )
+from p2pledger.cli.measurement.tables import listing
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import emit
-from p2pledger.cli.shared.fitting import listing, wrap
+from p2pledger.cli.shared.fitting import wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:

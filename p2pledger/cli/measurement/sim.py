@@ -15,9 +15,10 @@ from p2pledger.cli.measurement.bench_options import (
     benchmark_command,
 )
 from p2pledger.cli.measurement.predict import predict
+from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import ApplicationOption, JsonOption
 from p2pledger.cli.output import ExitCode, counted, emit, say
-from p2pledger.cli.shared.fitting import table, wrap
+from p2pledger.cli.shared.fitting import wrap
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -15,9 +15,10 @@ from p2pledger.cli.measurement.bench_options import (
     keeping,
     read_plan,
 )
+from p2pledger.cli.measurement.tables import listing
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import emit, say
-from p2pledger.cli.shared.fitting import listing, wrap
+from p2pledger.cli.shared.fitting import wrap
 
 if TYPE_CHECKING:
     from p2pledger.lab.bench.two_ledgers.speed import Phase

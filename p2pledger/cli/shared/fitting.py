@@ -31,9 +31,9 @@ def terminal_width() -> int:
     return shutil.get_terminal_size().columns if sys.stdout.isatty() else sys.maxsize
 
 
-def wrap(text: str) -> str:
-    """Break the lines that are too long between their words."""
-    wrapper = textwrap.TextWrapper(terminal_width(), break_long_words=False, break_on_hyphens=False)
+def wrap(text: str, width: int | None = None) -> str:
+    """Break the lines that are longer than ``width``, by default the terminal's, between their words."""
+    wrapper = textwrap.TextWrapper(width or terminal_width(), break_long_words=False, break_on_hyphens=False)
     return "\n".join(map(wrapper.fill, text.split("\n")))
 
 
@@ -41,9 +41,11 @@ def listing(lines: Iterable[output.Line], *columns: output.Column[output.Line]) 
     return output.listing(lines, *columns, format_table=table)
 
 
-def table(titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequence[str] = ()) -> str:
+def table(
+    titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequence[str] = (), width: int | None = None
+) -> str:
     """Format a table as ``output.table`` does. If it is too wide, wrap its texts, or transpose it, or else split it."""
-    cells, width = [list(map(str, row)) for row in rows], terminal_width()
+    cells, width = [list(map(str, row)) for row in rows], width or terminal_width()
     plain = output.table(titles, cells, right)
     if max(map(len, plain.split("\n"))) <= width:
         return plain

@@ -2,8 +2,8 @@
 
 Each offered rate is run several times, each time in a fresh process with a fresh cluster, and the rates alternate, so
 that changes on the machine affect all of them alike. Latencies of the runs of one rate are merged; the intervals come
-from drawing whole runs. A rate has no figures if one of its runs was incorrect, or if the generator was late in at
-least half of them. Its row gives the reason instead.
+from drawing whole runs. A rate has no figures if one of its runs was incorrect, and lacks those that a late
+generator can have changed (``lateness.py``). Its row gives the reason instead.
 
 Where a node keeps an index, a row also says whether its rate is *sustained*, by the ledger and by the index.
 """
@@ -21,12 +21,13 @@ from p2pledger.lab.bench.custom_workload import digest_of
 from p2pledger.lab.bench.early_end import MAX_BACKLOG_GROWTH
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import final_lag_s
+from p2pledger.lab.bench.lateness import RATE, is_mostly_saturated, withheld_figures
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.priority import may_run_ahead
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
-from p2pledger.lab.bench.settlement_run import NATIVE, Plan, lag_allowed_ms
+from p2pledger.lab.bench.settlement_run import NATIVE, Plan
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.statistics import least_squares
 from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, merge_histograms, percentile_columns
@@ -39,7 +40,7 @@ COLUMNS: Final = (
     "offered_per_s", "committed_per_s", "arrivals", *PERCENTILES, "committed", "rejected", "timed_out", "unfinished",
     "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults", "cpu_per_block_ms",
     "cpu_per_trade_us", "index_cpu_per_trade_us", "generator_cpu_per_trade_us", "service_cpu_per_trade_us",
-    "index_lag_s", "index_lag_max_s", "sustained", "why", "reasons",
+    "index_lag_s", "index_lag_max_s", "sustained", "why", "reasons", "withheld",
 )  # fmt: skip
 """The columns of a result row, in order."""
 _KIND_PERCENTILES: Final = (("p50_ms", 0.50), ("p99_ms", 0.99))
@@ -114,8 +115,8 @@ def finish(results: Results, more: Mapping[str, Any] | None = None) -> None:
     stages = [
         line
         for row, group in zip(rows, _by_arrivals(runs), strict=True)
-        if row["p50_ms"] is not None
         for line in stage_rows(row["arrivals"], group)
+        if row[f"{line['near']}_ms"] is not None
     ]
     summary = {"kinds": kind_rows(runs), "stages": stages, "broadcast": broadcast_rows(runs)}
     found = {name: lines for name, lines in summary.items() if lines}
@@ -156,11 +157,11 @@ def kind_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
             latencies = {kind: latencies[kind] for kind in MIX if kind in latencies}
         items = {kind: len(each) // (2 if kind in TWO_SIDED else 1) for kind, each in latencies.items()}
         total = max(1, sum(items.values()))
-        has_figures = _row(group)["p50_ms"] is not None if latencies else False
+        stated = [name for name, value in _row(group).items() if value is not None] if latencies else []
         rows += [
             {"arrivals": group[0]["plan"]["arrivals"], "kind": kind, "transactions": len(each)}
             | ({"items": items[kind], "items_share": round(items[kind] / total, 4)} if is_market else {})
-            | {name: each.milliseconds(share) if has_figures else None for name, share in _KIND_PERCENTILES}
+            | {name: each.milliseconds(share) if name in stated else None for name, share in _KIND_PERCENTILES}
             for kind, each in latencies.items()
         ]
     return rows
@@ -201,9 +202,8 @@ def _by_arrivals(runs: Sequence[Mapping[str, Any]]) -> list[list[Mapping[str, An
 def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     histograms = [histogram_of(run) for run in runs]
     faults = sorted({fault for run in runs for fault in run["faults"]})
-    saturated = sum(_saturated(run, histogram) for run, histogram in zip(runs, histograms, strict=True)) * 2 >= len(
-        runs
-    )
+    withheld = [] if faults else withheld_of(runs)
+    saturated = bool(withheld) or (_is_native(runs[0]) and is_mostly_saturated(runs))
     row: dict[str, Any] = dict.fromkeys(COLUMNS)
     row |= {
         "arrivals": runs[0]["plan"]["arrivals"],
@@ -215,6 +215,7 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         "lag_p99_ms": median(run["lag_p99_ms"] for run in runs),
         "runs": len(runs),
         "saturated": saturated,
+        "withheld": "; ".join(withheld),
         "correct": not faults,
         "faults": "; ".join(faults),
         "reasons": "; ".join(f"{reason} {count:,}" for reason, count in total_by_reason(runs, "rejected").items()),
@@ -224,15 +225,25 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         row["index_lag_max_s"] = max(lag_s for run in runs for _, lag_s in run["index_lags"])
         why = dict.fromkeys(reason for run in runs for reason in why_not_sustained(run))
         # A late generator has not offered the load, so it cannot prove a rate.
-        row["sustained"], row["why"] = None if saturated and not why else not why, "; ".join(why)
-    if faults or saturated:
+        row["sustained"], row["why"] = None if RATE in withheld and not why else not why, "; ".join(why)
+    if faults:
         return row
-    row["committed_per_s"] = median(run["committed_per_s"] for run in runs)
-    costs = [costs_of(run) for run in runs]
-    for name in costs[0]:
-        known = [value for cost in costs if (value := cost.get(name)) is not None]
-        row[name] = round(median(known), 2) if known else None
-    return row | percentile_columns(histograms)
+    if RATE not in withheld:
+        row[RATE] = median(run[RATE] for run in runs)
+        costs = [costs_of(run) for run in runs]
+        for name in costs[0]:
+            known = [value for cost in costs if (value := cost.get(name)) is not None]
+            row[name] = round(median(known), 2) if known else None
+    percentiles = percentile_columns(histograms)
+    return row | {name: value for name, value in percentiles.items() if f"{name.partition('_')[0]}_ms" not in withheld}
+
+
+def withheld_of(runs: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return the figures of one load that the generator's lag can have changed.
+
+    There are none through another interface than the native one, whose client is part of what is measured.
+    """
+    return withheld_figures(runs) if _is_native(runs[0]) else []
 
 
 def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
@@ -275,6 +286,5 @@ def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
     }
 
 
-def _saturated(run: Mapping[str, Any], histogram: Histogram) -> bool:
-    """Return whether the load generator of a stored run lagged too much for its figures to describe the ledger."""
-    return run["plan"].get("through", NATIVE) == NATIVE and bool(run["lag_p99_ms"] > lag_allowed_ms(histogram))
+def _is_native(run: Mapping[str, Any]) -> bool:
+    return bool(run["plan"].get("through", NATIVE) == NATIVE)

@@ -50,7 +50,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "reasons": "reasons of the rejected",
         "relaxed": "gain without each constraint (0.2 is 20 %)",
         "restart_s": "start from the disk (s)",
-        "saturated": "generator too late",
+        "saturated": "generator late",
         "service_cpu_per_trade_us": "gateway or web CPU per message (us)",
         "share": "offered of what is carried (%)",
         "size_bytes": "size (bytes)",
@@ -60,6 +60,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "validator_peak_mib": "validator memory, peak (MiB)",
         "what": "figure",
         "why": "why not",
+        "withheld": "withheld for the generator's lag",
         "wire_in": "bytes received for each byte",
         "wire_out_max": "bytes sent for each byte, at most",
     }
@@ -78,7 +79,7 @@ _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first
 _VERDICTS: Final = ("correct", "sustained", "passed")
 TEXTS: Final = frozenset(
     {"arrivals", "check", "faults", "figure", "item", "kind", "near", "node", "refusal", "stage", "what", "why"}
-    | {"member", "outcome", "phase", "reasons"}
+    | {"member", "outcome", "phase", "reasons", "withheld"}
 )
 """The text columns, which are left-aligned and may wrap."""
 
@@ -124,6 +125,8 @@ def figure_text(row: Mapping[str, Any], name: str) -> str:
         return ", ".join(f"{heading(key)} {figure_text(value, key)}" for key in value)
     if isinstance(value, list | tuple):
         return ", ".join(figure_text({name: each}, name) for each in value)
+    if name == "withheld" and value:
+        return "; ".join(map(heading, value.split("; ")))
     if type(value) not in (int, float):
         return heading(str(value)) if name == "what" else str(value)
     return f"{100 * value:,.4g}" if name in _PERCENT or name.endswith("_share") else _number(value)

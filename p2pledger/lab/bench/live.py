@@ -315,6 +315,7 @@ class _Network:
                 may_block=ahead_s >= _MIN_AHEAD_TO_BLOCK_S,
             )
             load.on_ended, load.on_lag, load.on_forgotten = tally.add, tally.add_lag, tally.add_forgotten
+            load.on_sent = tally.lateness.add
             async with self.connect() as client:
                 desk.height = await client.final_height()
             if start_ms is None:

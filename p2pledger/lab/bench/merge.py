@@ -1,7 +1,7 @@
 """``p2pledger bench merge``: joins the results of generators that loaded one network at the same time.
 
 Runs with the same start become one run. Counts, rates and histograms are added, so percentiles are those of all
-transactions. The lag is the largest of any generator, since one late generator means that the load was not offered.
+transactions. The lag is the largest of any generator, and the late orders of all of them count.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from p2pledger.lab.bench.finality import finish, rows_of, total_by_reason
 from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.lateness import merge_lateness
 from p2pledger.lab.bench.live import time_text
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.tables import encode_histograms, histogram_of, merge_histograms
@@ -151,6 +152,7 @@ def _joined(parts: Sequence[_Part], at: int) -> dict[str, Any]:
         **{name: max(run[name] for run in runs) for name in ("lag_p99_ms", "blocks")},
         "plan": {**runs[0]["plan"], **plan},
         "latencies": b64encode(latencies.encode()).decode(),
+        "lateness": merge_lateness(runs),
         "transaction_bytes": round(size_bytes, 1),
         "series": _added(run["series"] for run in runs),
         "medians_ms": [],

@@ -15,11 +15,11 @@ from statistics import median
 from typing import Any, Final
 
 from p2pledger.engine.storage.files import write_output
+from p2pledger.lab.bench.finality import withheld_of
 from p2pledger.lab.bench.headings import TEXTS, figure_text, heading, interval_text, telling_columns
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
-from p2pledger.lab.bench.settlement_run import lag_allowed_ms
 from p2pledger.lab.bench.size.page import size_sections
 from p2pledger.lab.bench.stages import STAGES, stage_rows
 from p2pledger.lab.bench.tables import histogram_of, merge_histograms
@@ -184,7 +184,10 @@ def _fact(values: Mapping[str, Any], name: str) -> str:
 def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     for row in results.rows if "load" in results.arguments else ():
         yield from _time_plots(row, [run for run in runs if _load_name(run) == row["arrivals"]])
-    rows = [row for row in results.rows if type(row["p50_ms"]) is float and type(row["p99_ms"]) is float]
+
+    def having(name: str) -> list[dict[str, Any]]:
+        return [row for row in results.rows if type(row[name]) in (int, float)]
+
     yield plot(
         "Time until a trade is final, over the offered load",
         "trades offered per second",
@@ -192,9 +195,9 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
         [
             Line(
                 called,
-                tuple((row["offered_per_s"], row[f"{name}_ms"]) for row in rows),
-                tuple(row[f"{name}_low_ms"] for row in rows),
-                tuple(row[f"{name}_high_ms"] for row in rows),
+                tuple((row["offered_per_s"], row[f"{name}_ms"]) for row in having(f"{name}_ms")),
+                tuple(row[f"{name}_low_ms"] for row in having(f"{name}_ms")),
+                tuple(row[f"{name}_high_ms"] for row in having(f"{name}_ms")),
             )
             for name, called in (("p50", "median"), ("p99", "99th percentile"))
         ],
@@ -207,7 +210,7 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
         "Trades committed over trades offered",
         "trades offered per second",
         "trades committed per second",
-        [Line("committed", tuple((row["offered_per_s"], row["committed_per_s"]) for row in rows))],
+        [Line("committed", tuple((row["offered_per_s"], row["committed_per_s"]) for row in having("committed_per_s")))],
     )
     yield _curves("Share of all trades that were final within a time (unfinished trades are the gap at the top)", runs)
     if "load" not in results.arguments:
@@ -215,7 +218,7 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
             "Processors used by all validators together",
             "trades offered per second",
             "cores",
-            [Line("cores", tuple((row["offered_per_s"], row["cores_used"]) for row in rows))],
+            [Line("cores", tuple((row["offered_per_s"], row["cores_used"]) for row in having("cores_used")))],
         )
 
 
@@ -320,11 +323,12 @@ def _tune_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator
 
 
 def _curves(title: str, runs: Sequence[Mapping[str, Any]]) -> str:
-    """Return the curves of the correct runs whose generator was in time. Other runs have no figures."""
+    """Return the curves of the correct runs whose median is stated. Their tails include the generator's lag."""
     merged: dict[str, Histogram] = {}
     for run in runs:
         histogram = histogram_of(run)
-        if run["faults"] or ("size_bytes" not in run["plan"] and run["lag_p99_ms"] > lag_allowed_ms(histogram)):
+        withheld = [] if "size_bytes" in run["plan"] else withheld_of([run])
+        if run["faults"] or "p50_ms" in withheld:
             continue
         merged.setdefault(_load_name(run), Histogram(histogram.limit_us)).merge(histogram)
     lines = [

@@ -46,6 +46,7 @@ from p2pledger.lab.bench.early_end import end_when_behind
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import child_of, patient_index, sample_lags, wait_indexed
 from p2pledger.lab.bench.instructions import ThousandLegs
+from p2pledger.lab.bench.lateness import TOLERANCE, lag_allowed_ms
 from p2pledger.lab.bench.market_desk import MAX_TRANSACTIONS, REGULATORS, MarketDesk
 from p2pledger.lab.bench.netting import NettingDesk
 from p2pledger.lab.bench.order_desk import OrderFlowDesk
@@ -107,13 +108,10 @@ _OPEN_WITHIN_S: Final = 120.0
 _AGREE_WITHIN_S: Final = 60.0
 _FINALITIES: Final = 3
 """The minimum wait for a cluster, in multiples of a block's time to finality."""
-_LAG_LIMIT_MS: Final = 1.0
-"""The generator lag that is always tolerated."""
-_LAG_SHARE: Final = 0.05
-"""The load generator's allowed lag as a fraction of the median latency. ``_LAG_LIMIT_MS`` is always allowed.
+_SLOT_SHARE: Final = TOLERANCE / 3
+"""The share of the median latency over which the generator collects orders into one message.
 
-The generator uses up to a third of this allowance to collect orders into one message, since a large message costs no
-more than a small one.
+A large message costs no more than a small one.
 """
 IN_MEMORY: Final = 100_000
 """The most signed orders that wait in memory. Further ones wait in a file."""
@@ -273,14 +271,6 @@ class Usage:
     blocks: int = 0
 
 
-def lag_allowed_ms(latencies: Histogram) -> float:
-    """Return the generator's allowed lag at the 99th percentile: the greater of 1 ms and 5 % of the median latency.
-    With more, the latencies would not be the ledger's.
-    """
-    median_us = latencies.percentile_us(0.5) if len(latencies) else None
-    return max(_LAG_LIMIT_MS, _LAG_SHARE * (latencies.limit_us if median_us is None else median_us) / 1000)
-
-
 @dataclass(frozen=True, slots=True)
 class Run:
     """The result of a plan. Counts and latencies cover the orders after the warm-up.
@@ -329,6 +319,8 @@ class Run:
     """The time that it took to sign the load before the window."""
     settling_s: float = 0.0
     """In the workload *own-sides*, the time that settlement still needed after the last side had entered."""
+    lateness: dict[str, Any] | None = None
+    """The generator's late orders, from which ``lateness.withheld_figures`` decides."""
 
     @property
     def is_correct(self) -> bool:
@@ -336,7 +328,7 @@ class Run:
 
     @property
     def is_saturated(self) -> bool:
-        """Whether the generator lagged too much for the figures to describe the ledger.
+        """Whether over 1 % of the generator's messages lagged by more than ``lag_allowed_ms``.
 
         With an interface other than the native one, the client is part of what is measured.
         """
@@ -520,7 +512,7 @@ async def _run_on(
                     elif venue is not None:
                         venue.count(flight.order.trade)
 
-        load.on_ended, load.on_lag = on_ended, tally.add_lag
+        load.on_ended, load.on_lag, load.on_sent = on_ended, tally.add_lag, tally.lateness.add
         if plan.engine in ("dpos", "poa"):
             tally.on_wait = waits.add
         await load.sign_ahead()
@@ -676,7 +668,7 @@ async def sample_series(
             median_s = percentile(sorted(tally.recent_s), 0.5)
             tally.medians_ms.append((round(elapsed_s, 3), round(1_000 * median_s, 3)))
             if plan.through == NATIVE:  # Calls gain nothing by leaving together.
-                load.slot_s = max(SLOT_S, _LAG_SHARE / 3 * median_s)
+                load.slot_s = max(SLOT_S, _SLOT_SHARE * median_s)
         progress.show(elapsed_s, plan.seconds, tally.committed)
 
 
@@ -886,4 +878,5 @@ def run_of(
         timeline=dict(tally.timeline),
         medians_ms=tuple(tally.medians_ms),
         expected=dict(tally.expected),
+        lateness=tally.lateness.values(latencies),
     )

@@ -21,14 +21,18 @@ def histogram_of(run: Mapping[str, Any]) -> Histogram:
     return Histogram.decode(b64decode(run["latencies"]))
 
 
+def encode_histogram(histogram: Histogram) -> str:
+    return b64encode(histogram.encode()).decode()
+
+
 def encode_histograms(histograms: Mapping[str, Histogram]) -> dict[str, dict[str, str]]:
-    return {key: {"latencies": b64encode(each.encode()).decode()} for key, each in histograms.items()}
+    return {key: {"latencies": encode_histogram(each)} for key, each in histograms.items()}
 
 
 def merge_histograms(runs: Sequence[Mapping[str, Any]], name: str) -> dict[str, Histogram]:
     """Merge the ``kinds`` or the ``timeline`` of stored runs, key by key."""
     keys = sorted({key for run in runs for key in run.get(name, ())})
-    return {key: _merged([histogram_of(run[name][key]) for run in runs if key in run.get(name, ())]) for key in keys}
+    return {key: merge_all([histogram_of(run[name][key]) for run in runs if key in run.get(name, ())]) for key in keys}
 
 
 def percentile_columns(histograms: Sequence[Histogram]) -> dict[str, Any]:
@@ -39,7 +43,7 @@ def percentile_columns(histograms: Sequence[Histogram]) -> dict[str, Any]:
     histograms = [histogram for histogram in histograms if len(histogram)]
     if not histograms:
         return dict.fromkeys(PERCENTILES)
-    merged = _merged(histograms)
+    merged = merge_all(histograms)
     columns: dict[str, Any] = {}
     for name, share in (("p50", 0.50), ("p99", 0.99)):
         columns[f"{name}_ms"] = merged.milliseconds(share)
@@ -48,7 +52,7 @@ def percentile_columns(histograms: Sequence[Histogram]) -> dict[str, Any]:
     return columns
 
 
-def _merged(histograms: Sequence[Histogram]) -> Histogram:
+def merge_all(histograms: Sequence[Histogram]) -> Histogram:
     merged = Histogram(histograms[0].limit_us)
     for histogram in histograms:
         merged.merge(histogram)
@@ -57,6 +61,6 @@ def _merged(histograms: Sequence[Histogram]) -> Histogram:
 
 def _percentile_ms(share: float, histograms: Sequence[Histogram]) -> float:
     """Return a percentile of the merged runs, or the histogram's limit if it lies above that."""
-    merged = _merged(histograms)
+    merged = merge_all(histograms)
     found = merged.percentile_us(share)
     return (merged.limit_us if found is None else found) / 1000

@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Final
 
 from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.lateness import Lateness
 from p2pledger.lab.load.generator import Ended, Flight
 from p2pledger.primitives.reasons import Reason
 
@@ -46,6 +47,7 @@ class Tally:
         self.expected: Counter[str] = Counter()
         """The counts, by reason, of the refusals in ``rejected`` that a user's workload provoked on purpose."""
         self.lags = Histogram(_MAX_LAG_US)
+        self.lateness = Lateness(warmup_s, seconds, _MAX_LAG_US)
         self.recent_s: deque[float] = deque(maxlen=_RECENT)
         self.medians_ms: list[tuple[float, float]] = []
         """Samples of the median of ``recent_s``, with their times."""

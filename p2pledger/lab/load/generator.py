@@ -289,6 +289,8 @@ class Generator:
         self.on_forgotten: Callable[[Flight], None] = lambda flight: None
         self.on_lag: Callable[[float], None] = lambda lag_s: None
         """Called for each message, with the seconds by which its first order left late."""
+        self.on_sent: Callable[[Sequence[float], float], None] = lambda due_s, sent_s: None
+        """Called for each message, with its orders' due times and the time at which it left."""
         self.started_s = 0.0
         self.last_final_s = 0.0
         self.last_height = 0
@@ -376,14 +378,17 @@ class Generator:
             gateway, first = self.gateways[slot % len(self.gateways)], self.sent
             # The first of them is due: that is what was waited for, whatever rounding says.
             elapsed_s = max(now - self.started_s, waiting[0].due_s)
+            due_s = []
             while waiting and waiting[0].due_s <= elapsed_s:
                 flight = waiting.popleft()
+                due_s.append(flight.due_s)
                 flight.gateway = gateway
                 self.flights[flight.number] = self._by_id[flight.order.id] = flight
             self.sent = flight.number + 1
             self._note_state(range(first, self.sent), State.SENT)
             if gateway.send is not None:
                 gateway.send(range(first, self.sent))
+            self.on_sent(due_s, elapsed_s)
             slot, slot_ends_s = slot + 1, now + self.slot_s
 
     def _block_until(self, moment_s: float) -> bool:

@@ -11,6 +11,7 @@ from p2pledger.lab.bench.capacity.budget import Run
 from p2pledger.lab.bench.capacity.saturation import DRAIN_OBJECTIVES, QUICK_WARMUP_S, SHARE, Saturated, interval_ms_of
 from p2pledger.lab.bench.capacity.settings import Settings, pace_parameters, sized
 from p2pledger.lab.bench.capacity.verdict import empty_row, is_fill_alone, judge, why_unusable
+from p2pledger.lab.bench.lateness import withheld_figures
 from p2pledger.lab.bench.propagation import BlockTimes
 from p2pledger.lab.bench.tables import histogram_of
 
@@ -64,7 +65,7 @@ def probe_warmup_s(settings: Settings, interval_s: float) -> float:
 def probe(settings: Settings, found: Saturated, load: Load, seconds: float, run: Run, seed: int = 0) -> dict[str, Any]:
     """Test one block size under one load, and return the result row.
 
-    The row has no figures or verdict if the run was incorrect or the load generator was late.
+    The row has no figures or verdict if the run was incorrect or the generator's lag can have changed the verdict.
     """
     assert found.interval_s is not None
     warmup_s = probe_warmup_s(settings, found.interval_s)
@@ -86,7 +87,7 @@ def probe(settings: Settings, found: Saturated, load: Load, seconds: float, run:
         "offered_per_s": values["offered_per_s"],
         "passed": False,
     }
-    if unusable := why_unusable(values):
+    if unusable := why_unusable(values, settings.objective_ms):
         return row | {"why": "; ".join(unusable)}
     histogram = histogram_of(values)
     loaded = [block for block in map(BlockTimes.of, values["block_times"]) if block.batches]
@@ -97,7 +98,7 @@ def probe(settings: Settings, found: Saturated, load: Load, seconds: float, run:
     return row | {
         "bytes_per_s": round(load.share * found.bytes_per_s),
         "p50_ms": histogram.milliseconds(0.50),
-        "p99_ms": histogram.milliseconds(0.99),
+        "p99_ms": None if "p99_ms" in withheld_figures([values]) else histogram.milliseconds(0.99),
         "fill": fill,
         "carried_share": round(carried / found.bytes_per_s, 3),
         "blocks": len(loaded),

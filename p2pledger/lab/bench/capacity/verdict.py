@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
+from math import inf
 from typing import Any, Final
 
 from p2pledger.lab.bench.capacity.saturation import FULL
-from p2pledger.lab.bench.settlement_run import lag_allowed_ms
+from p2pledger.lab.bench.lateness import lag_ms, withheld_figures
 from p2pledger.lab.bench.statistics import slope_bound
 from p2pledger.lab.bench.tables import histogram_of
 
@@ -31,7 +32,7 @@ def empty_row(size_bytes: int) -> dict[str, Any]:
 
 def judge(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]:
     """Return the reasons why a probe fails; empty if it passes."""
-    why = why_unusable(run)
+    why = why_unusable(run, objective_ms)
     histogram = histogram_of(run)
     # What became final after its client had given up is committed, and late all the same.
     if late := max(histogram.over, run["timed_out"] + run["unfinished"]):
@@ -54,11 +55,16 @@ def judge(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]
     return why
 
 
-def why_unusable(run: Mapping[str, Any]) -> list[str]:
-    """Return why a run is no valid measurement of the network, or "" if it is one."""
-    why = list(run["faults"])
-    if run["lag_p99_ms"] > lag_allowed_ms(histogram_of(run)):
-        why.append(f"the generator was {run['lag_p99_ms']:g} ms late")
+def why_unusable(run: Mapping[str, Any], objective_ms: float = 0.0) -> list[str]:
+    """Return why a run is no valid measurement of the network; empty if it is one.
+
+    A p99 that meets the objective in spite of the generator's lag would also meet it without.
+    """
+    why, withheld = list(run["faults"]), withheld_figures([run])
+    if withheld == ["p99_ms"] and (histogram_of(run).percentile_us(0.99) or inf) <= 1000 * objective_ms:
+        return why
+    if withheld:
+        why.append(f"the generator was {lag_ms(run):g} ms late")
     return why
 
 
