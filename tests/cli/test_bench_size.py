@@ -380,7 +380,7 @@ def test_a_workload_that_runs_out_leads_to_the_findings_so_far(size, network):
 def test_an_interrupted_search_states_no_result(size, network, monkeypatch, topic):
     def interrupt(plan):
         is_at_held_rate = rate_of(plan) == 4_000 and not plan.trace
-        if is_at_held_rate and (topic == "Sustained rate" or plan.parameters["block_bytes"] == 2**18):
+        if is_at_held_rate and (topic == "Sustained rate" or plan.parameters["block_bytes"] == 2**17):
             raise KeyboardInterrupt
         return {}
 
@@ -457,6 +457,26 @@ def test_a_slow_machine_keeps_the_budget_and_names_rough_figures(size, network, 
     assert (found["sustained"]["seconds"] < 60) == ("Sustained rate" in found["rough"])
     assert bool(found["rough"]) == (overhead_s > (7 if lasting == 7_000 else 2))
     assert all(topic in found["findings"]["Rough figures"] for topic in found["rough"])
+
+
+@pytest.mark.quick_cases("10")
+@pytest.mark.parametrize("overhead_s", [4, 7, 10, 14])
+def test_the_block_size_is_measured_within_the_budget(size, network, overhead_s):
+    network.overhead_s = overhead_s
+    found = size("--json").values
+    assert network.now_s <= 300
+    assert "Largest useful block" not in found["rough"]
+    needed_bytes = found["sustained"]["offered_per_s"] * 460 / 20
+    assert needed_bytes <= found["useful_block_bytes"] < 2 * needed_bytes
+
+
+@pytest.mark.slow
+def test_the_page_names_arguments_as_the_command_does(size):
+    size("--regions tokyo,london --objective 900 --set epoch_blocks=500 --out out")
+    arguments = Path("out/report.html").read_text(encoding="utf-8").partition("<h2>Arguments")[2]
+    for option, value in ("--regions", "tokyo,london"), ("--objective", "900 ms"), ("--set", "epoch_blocks=500"):
+        assert f"<td>{option}</td><td>{value}</td>" in arguments
+    assert not any(word in arguments for word in ("may shorten", "is predicted", "indispensable"))
 
 
 @pytest.mark.slow

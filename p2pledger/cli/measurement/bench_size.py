@@ -105,6 +105,8 @@ def size(
     source = context.get_parameter_source("hold")
     question = replace(question, hold_s=hold, may_shorten_hold=source is not None and source.name == "DEFAULT")
     question = replace(question, is_predicted=predict, fixed=read_overrides(set_options), seed=seed)
+    given = {"--regions": regions, "--network": network, "--from": start}
+    question = replace(question, network_options={name: str(value) for name, value in given.items() if value})
     measure = partial(size_network, question, on_finding=lambda text: say(wrap(text)))
     show_answer(measure_into(folder_of("size", out), measure), as_json)
 

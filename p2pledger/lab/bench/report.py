@@ -20,7 +20,7 @@ from p2pledger.lab.bench.headings import TEXTS, figure_text, heading, interval_t
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
-from p2pledger.lab.bench.size.page import size_sections
+from p2pledger.lab.bench.size.page import size_options, size_sections
 from p2pledger.lab.bench.stages import STAGES, stage_rows
 from p2pledger.lab.bench.tables import histogram_of, merge_histograms
 from p2pledger.lab.bench.tally import interval_s
@@ -102,9 +102,12 @@ def page(results: Results) -> str:
     if results.kind == "year":
         clock = "Blocks, views, reports and the comparison are measured in processor time."
     opening = size_sections(results) if results.kind == "size" else f"<p>{escape(results.note)}. {clock}</p>{summary}"
-    arguments = _facts(results.arguments)
+    arguments = _facts(size_options(results.arguments) if results.kind == "size" else results.arguments)
     if results.kind == "size":
-        arguments = f"<details><summary>For bench rerun, with the local cluster's names</summary>{arguments}</details>"
+        derived = {"manifest": results.arguments["network"], "copied_parameters": results.arguments["start"]}
+        if derived := {name: value for name, value in derived.items() if value}:
+            about = "The network, with the local cluster's names"
+            arguments += f"<details><summary>{about}</summary>{_facts(derived)}</details>"
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'

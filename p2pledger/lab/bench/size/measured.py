@@ -4,7 +4,8 @@ The load rises in steps, even towards the requested rate: a network that is over
 drain, and its throughput says little. Short runs only choose; the stated latency and rate come from runs of their own.
 
 The runs that judge the goal are always made: the steps up to the requested rate, its latency, and a hold. Every other
-run is made only if it fits the time budget and leaves a share of it for the later steps.
+run is made only if it fits the time budget and leaves a share of it for the later steps. The search for
+the block size comes late and is dear, so the holds before it are shortened to leave the time that it needs.
 """
 
 from __future__ import annotations
@@ -61,12 +62,14 @@ _OVERLOAD_REASONS: Final = frozenset({"busy", "not_ready", "block_full", "expire
 _MAX_STEPS: Final = 12
 _MAX_HOLDS: Final = 5
 _MAX_SIZES: Final = 5
+_SIZE_RUNS: Final = 4
+"""The most runs that a bisection of ``_MAX_SIZES`` sizes takes, including the largest."""
 _LATENCY_RUNS: Final = 3
 _MIN_HOLD_S: Final = 10
 _AFTER_SETTINGS: Final = 0.7
 """The share of the budget that the choice of settings leaves to the later steps. The next two are alike."""
 _AFTER_PEAK: Final = 0.4
-_AFTER_HOLD: Final = 0.15
+_AFTER_OUTAGE: Final = 0.4
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +137,9 @@ class Measurement:
         elif held and question.is_in_time(latency):
             yield "rate within the goal"
             self._hold_within_goal(held.row, rate)
+        if held and not question.is_elastic:
+            yield "block size"
+            self._shrink_blocks(held)
         yield "stages of a trade"
         self.measure_stages(rate)
         if answer.latency and answer.latency.phase != "hold":
@@ -143,9 +149,8 @@ class Measurement:
                 answer.rough["Latency"] = f"from {count} of {_LATENCY_RUNS} runs"
         if answer.point != question.first_point:
             self._measure_before(rate)
-        if held and not question.is_elastic:
-            yield "block size"
-            self._shrink_blocks(held)
+        if held and answer.useful_block_bytes and not question.is_elastic:
+            self._plot_block_limit(held.row.offered_per_s)
 
     def _fits(self, plan: Plan, rate: int, later_share: float = 0.0, runs: int = 1) -> bool:
         """Return whether there is time for such runs, beside the share of the budget that later steps need."""
@@ -188,7 +193,7 @@ class Measurement:
     def _measure_outage(self, rate: int) -> None:
         question, answer = self._question, self._answer
         plan = self._plan(answer.point, rate, _LATENCY_S)
-        if not self._fits(plan, rate, 2 * _AFTER_HOLD):
+        if not self._fits(plan, rate, _AFTER_OUTAGE):
             answer.rough["One validator lost"] = "not measured"
             return
         local = validator_names(question.validators)
@@ -296,14 +301,32 @@ class Measurement:
             return best
         return first
 
+    def _block_search_s(self, rate: int) -> float:
+        """Return the time to keep for ``_shrink_blocks``. Each size is another genesis, so no signature is reused."""
+        if self._question.is_elastic:
+            return 0.0
+        return _SIZE_RUNS * self._budget.estimate_s(None, rate, self._plan(self._answer.point, rate).seconds)
+
     def _hold_plan(self, rate: int) -> Plan | None:
-        """Return the longest hold that fits, or None. Half of its time takes precedence over the later steps."""
-        point, hold_s = self._answer.point, self._question.hold_s
-        if not self._question.may_shorten_hold:
-            return self._plan(point, rate, hold_s)
-        for seconds in range(hold_s, _MIN_HOLD_S - 1, -5):
-            plan = self._plan(point, rate, seconds)
-            if self._fits(plan, rate, _AFTER_HOLD if 2 * seconds > hold_s else 0.0):
+        """Return the longest hold that fits, or None.
+
+        A hold gives up half of its length for the remaining latency runs, and more for the block size. If that is not
+        enough, the sustained rate takes precedence, since the block size is sought at that rate.
+        """
+        question, point, sustained = self._question, self._answer.point, self._answer.sustained
+        if not question.may_shorten_hold:
+            return self._plan(point, rate, question.hold_s)
+        search_s = self._block_search_s(sustained.offered_per_s if sustained else rate)
+        latency = self._plan(point, question.rate, _LATENCY_S)
+        latencies_s = (_LATENCY_RUNS - 1) * self._budget.estimate_s(None, min(rate, question.rate), latency.seconds)
+        lengths_s = range(question.hold_s, _MIN_HOLD_S - 1, -5)
+        choices = [(seconds, search_s + latencies_s) for seconds in lengths_s if 2 * seconds > question.hold_s]
+        shorter_s = [seconds for seconds in lengths_s if 2 * seconds <= question.hold_s]
+        choices += [(seconds, search_s) for seconds in shorter_s]
+        if sustained is None:
+            choices += [(seconds, 0.0) for seconds in shorter_s]
+        for seconds, later_s in choices:
+            if self._fits(plan := self._plan(point, rate, seconds), rate, later_s / question.budget_s):
                 return plan
         return None
 
@@ -357,14 +380,16 @@ class Measurement:
                 return
 
     def _shrink_blocks(self, held: _Run) -> None:
-        """Halve the block size at the sustained rate until the latency suffers, beginning well above a mean block."""
+        """Find the smallest block that costs no latency at the sustained rate.
+
+        The candidates halve from well above a mean block. The largest sets the standard, and the others are bisected.
+        """
         answer, rate = self._answer, held.row.offered_per_s
         mean_bytes = rate * answer.trade_bytes / (costs_of(held.values)["blocks_per_s"] or 1)
         best_p50_ms = best_p99_ms = inf
-        plan = self._plan(answer.point, rate)
-        if answer.point.block_bytes > round_size(3 * mean_bytes) and self._fits(plan, rate, runs=_MAX_SIZES + 1):
-            self._run("block size", plan, rate)  # The plot also shows the recommended limit.
-        for size in dict.fromkeys(round_size(3 * mean_bytes / 2**step) for step in range(_MAX_SIZES)):
+        sizes = sorted({round_size(3 * mean_bytes / 2**step) for step in range(_MAX_SIZES)})
+        size = sizes[-1]
+        while sizes:
             plan = self._plan(answer.point, rate)
             if size < plan.cluster_parameters().max_batch_bytes:
                 plan = sized(plan, size)
@@ -382,13 +407,22 @@ class Measurement:
                     raise
                 # The workload's largest transaction may not fit.
                 answer.rows.append(Row("block size", "measured", size, *answer.point[1:], rate, why=error.what))
-                break
+                run = _Run(answer.rows[-1])
             p50_ms, p99_ms = run.median_ms, run.row.p99_ms or inf
             best_p50_ms, best_p99_ms = min(p50_ms, best_p50_ms), min(p99_ms, best_p99_ms)
-            if p50_ms < _CLEAR_GAIN * best_p50_ms and p99_ms < 2 * best_p99_ms:
+            if is_useful := p50_ms < _CLEAR_GAIN * best_p50_ms and p99_ms < 2 * best_p99_ms:
                 answer.useful_block_bytes = size
-            elif size < mean_bytes:  # A larger one may only have met noise.
-                break
+            # A size far above a mean block can only have failed by noise.
+            goes_down = is_useful or size >= 3 * mean_bytes
+            sizes = [each for each in sizes if (each < size if goes_down else each > size)]
+            size = sizes[len(sizes) // 2] if sizes else 0
+
+    def _plot_block_limit(self, rate: int) -> None:
+        """If time is left, add a run with the recommended limit to the plot of block sizes."""
+        point, plan = self._answer.point, self._plan(self._answer.point, rate)
+        tried = [row.block_bytes for row in self._answer.rows if row.phase == "block size"]
+        if tried and point.block_bytes > max(tried) and self._fits(plan, rate):
+            self._run("block size", plan, rate)
 
     def _plan(self, point: Point, rate: int, seconds: float = _PROBE_S) -> Plan:
         """Return a run that is long against the latency to expect, from the links and from runs at lower rates."""

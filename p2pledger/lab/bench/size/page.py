@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from html import escape
 from typing import Any, Final
 
-from p2pledger.lab.bench.application_workload import unit_of
+from p2pledger.lab.bench.application_workload import PREFIX, unit_of
 from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.stages import STAGES
@@ -36,6 +36,22 @@ def size_sections(results: Results) -> str:
     conclusion = f"<h2>{escape(summary['verdict'])}</h2><p>{escape(results.note)}.</p><dl>{findings}</dl>"
     plots = load_plot(results) + _block_plot(results) + _stages_plot(results)
     return conclusion + plots + (_ABOUT_RUNS if summary["basis"] == "measured" else "")
+
+
+def size_options(arguments: Mapping[str, Any]) -> dict[str, str]:
+    """Return the arguments of a sizing by the options of ``bench size``."""
+    workload = arguments["workload"]
+    options = {"--validators": arguments["validators"], **arguments.get("network_options", {})}
+    options["--application" if workload.startswith(PREFIX) else "--workload"] = workload.removeprefix(PREFIX)
+    options |= {"--rate": arguments["rate"], "--objective": f"{arguments['objective_ms']} ms"}
+    options["--hold"] = "up to " * arguments.get("may_shorten_hold", False) + f"{arguments['hold_s']} s"
+    if "budget_s" in arguments:
+        options["--budget"] = f"{arguments['budget_s']:g} s"
+    options["--predict" if arguments["is_predicted"] else "--measure"] = "yes"
+    if fixed := arguments["fixed"]:
+        options["--set"] = ", ".join(f"{name}={value}" for name, value in fixed.items())
+    options["--seed"] = arguments["seed"]
+    return {name: str(value) for name, value in options.items()}
 
 
 def load_plot(results: Results) -> str:

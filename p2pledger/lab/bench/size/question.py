@@ -49,6 +49,8 @@ class Question:
     indispensable: tuple[str, ...] = ()
     budget_s: float = 300.0
     may_shorten_hold: bool = False
+    network_options: dict[str, str] = field(default_factory=dict)
+    """The options that described the network on the command line, such as ``--regions``, for the page."""
 
     @property
     def unit(self) -> str:
