@@ -8,9 +8,12 @@ import trio
 
 from p2pledger.cli import output
 from p2pledger.cli.measurement.bench_options import tell
+from p2pledger.cli.measurement.tables import rows_text
 from p2pledger.cli.shared import fitting
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench import finality, gossip
+from p2pledger.lab.bench.capacity.verdict import empty_row
 from p2pledger.lab.bench.contracts import Projected
 from p2pledger.lab.bench.costs.registers import settle_by_custody_transfer
 from p2pledger.lab.bench.results import Results
@@ -38,6 +41,18 @@ def test_a_table_fits_the_terminal_and_loses_nothing(monkeypatch, width, rows, c
     assert max(map(len, text.splitlines())) <= width
     assert set(plain.split()) <= set(text.split())
     assert text.count("late") == rows * words
+
+
+@pytest.mark.parametrize(
+    ("kind", "columns"), [("finality", finality.COLUMNS), ("gossip", gossip.COLUMNS), ("capacity", empty_row(1))]
+)
+def test_results_fit_100_columns_in_a_pipe_with_a_line_for_each_row(kind, columns):
+    row = dict.fromkeys(columns, 1_234) | {"arrivals": "poisson:2000", "withheld": "p99_ms", "faults": "wrong " * 40}
+    row |= dict.fromkeys(("rejected", "timed_out", "unfinished", "sustained", "d90_ms", "stale_share"))
+    row |= {"p50_ms": 123.4, "p50_low_ms": 111.1, "p99_ms": 456.7, "p99_high_ms": 567.8, "correct": True}
+    lines = rows_text([row] * 8, kind).splitlines()
+    assert max(map(len, lines)) <= 100
+    assert sum("123.4" in line and "456.7" in line for line in lines) == 8
 
 
 def test_a_summary_has_no_python_values(capsys):

@@ -20,7 +20,7 @@ def test_it_prints_changes_and_verdicts_and_fails_if_one_is_worse(p2pledger, tmp
     assert done.values["changes"] == [{"name": "block_interval_ms", "before": 70, "after": None}]
     done = p2pledger("bench", "compare", before, measured("once", 9.0, runs=1))
     assert (done.code, "--runs 3" in done.talk) == (1, True)
-    assert "not comparable (too few runs to tell: each result needs 3)" in done.data
+    assert "not comparable (too few runs to tell: each result needs 3)" in " ".join(done.data.split())
 
 
 def test_equal_failures_alone_do_not_pass(p2pledger, tmp_path):

@@ -101,18 +101,9 @@ def folder_of(kind: str, out: Path | None) -> Path:
 
 def read_network(path: Path) -> str:
     """Return the text of a network manifest. Raises an error if the file cannot be read or is not a valid manifest."""
-    from p2pledger.engine.network.topology import Topology
-    from p2pledger.engine.storage.files import read_bounded
-    from p2pledger.primitives.text.saved_text import decode_text
+    from p2pledger.lab.bench import network_plan
 
-    try:
-        data = read_bounded(path)
-    except OSError as error:
-        why = error.strerror or str(error)
-        raise InvalidInput("the network's description cannot be read", where=str(path), why=why, code="usage") from None
-    text = decode_text(data, str(path), code="usage")
-    Topology.parse(text, where=str(path))
-    return text
+    return network_plan.read_network(path)
 
 
 def read_plan(

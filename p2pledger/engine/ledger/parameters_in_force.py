@@ -207,6 +207,16 @@ def vote_refusal_reason(parameters: Parameters, name: str) -> str:
     return _change_refusal_reason(name, getattr(parameters, name), block) or next(broken, "")
 
 
+def changes_refusal_reason(engine: str, parameters: Parameters, changes: Mapping[str, int]) -> str:
+    """Return why the first vote of a consortium with these parameters could not make these changes, or ""."""
+    place = BlockContext(1, 0, Chainspec(engine, 0, parameters, bytes(8)), NEWEST_RULES)
+    for name, value in sorted(changes.items()):
+        if why := _change_refusal_reason(name, value, place):
+            return why
+    conditions = _constraints(*_split_parameters_and_terms({**parameters.values_by_name(), **changes}), place.spec)
+    return next((why for names, holds, why in conditions if not holds and not changes.keys().isdisjoint(names)), "")
+
+
 def _change_refusal_reason(name: str, value: int, context: BlockContext) -> str:
     """Return why a single change is invalid by itself, or ""."""
     engine, known = context.spec.engine, (*schema_of(Parameters), *schema_of(CapacityTerms))

@@ -23,16 +23,14 @@ import traceback
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from contextlib import contextmanager, redirect_stdout, suppress
 from hashlib import file_digest, sha256
-from importlib import import_module
-from importlib.util import module_from_spec, spec_from_file_location
 from inspect import isasyncgenfunction, iscoroutinefunction, signature
 from itertools import islice
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Final, TypeAlias
 
 from p2pledger.client.access.consortium import suggest_name
 from p2pledger.lab.bench.application_workload import application_of, script_for
+from p2pledger.lab.bench.user_modules import load_module
 from p2pledger.lab.load.tape import tape_files
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.lab.load.workload import Request, Setup
@@ -53,7 +51,10 @@ def script_of(name: str) -> Script | None:
         return None
     with user_code(name):
         found = _function_of(module, function)
-    return found if isasyncgenfunction(found) else None
+    if not isasyncgenfunction(found):
+        return None
+    _require_parameters(name, found, "setup")
+    return found
 
 
 def digest_of(name: str) -> str:
@@ -70,7 +71,7 @@ def digest_of(name: str) -> str:
         if kind in ("tape", "file"):
             function, files = kind, tape_files(Path(rest)) if kind == "tape" else [Path(rest)]
         else:
-            files = [Path(module if module.endswith(".py") else _module_of(module).__file__ or "")]
+            files = [Path(module if module.endswith(".py") else load_module(module).__file__ or "")]
         digest = sha256(function.encode())
         for path in filter(Path.is_file, files):
             with path.open("rb") as file:
@@ -89,11 +90,7 @@ def trades_of(name: str, world: World, dice: random.Random, count: int) -> Itera
             raise InvalidInput(
                 f"{name} has a set-up phase, but this benchmark accepts only trades", hint=hint, code="usage"
             )
-        try:
-            signature(found).bind(world, dice)
-        except TypeError:
-            hint = "Write 'async def NAME(setup)' to yield requests, or 'def NAME(world, rng)' to yield trades"
-            raise InvalidInput(f"{name} has the wrong parameters", hint=hint, code="bad_workload") from None
+        _require_parameters(name, found, world, dice)
         made = found(world, dice)
     if not isinstance(made, Iterable):
         raise InvalidInput(f"{name} returned {type(made).__name__}, not trades", hint=_HINT, code="bad_workload")
@@ -106,8 +103,16 @@ def trades_of(name: str, world: World, dice: random.Random, count: int) -> Itera
         yield trade
 
 
+def _require_parameters(name: str, function: Callable[..., Any], *arguments: object) -> None:
+    try:
+        signature(function).bind(*arguments)
+    except TypeError:
+        hint = "Write 'async def NAME(setup)' to yield requests, or 'def NAME(world, rng)' to yield trades"
+        raise InvalidInput(f"{name} has the wrong parameters", hint=hint, code="bad_workload") from None
+
+
 def _function_of(module: str, name: str) -> Callable[..., Any]:
-    found = _module_of(module)
+    found = load_module(module)
     function = getattr(found, name, None)
     if not callable(function):
         known = [each for each, thing in vars(found).items() if callable(thing) and each[0] != "_"]
@@ -120,23 +125,6 @@ def _function_of(module: str, name: str) -> Callable[..., Any]:
     return function  # type: ignore[no-any-return]
 
 
-def _module_of(name: str) -> ModuleType:
-    """Import a module by name, searching from the current folder, or load it from a file."""
-    if not name.endswith(".py"):
-        if str(Path.cwd()) not in sys.path:
-            sys.path.insert(0, str(Path.cwd()))
-        return import_module(name)
-    path = Path(name)
-    if not path.is_file():
-        raise InvalidInput("there is no such file", where=name, code="unknown_workload")
-    spec = spec_from_file_location(f"workload {path.stem}", path)  # a name that hides no module of Python
-    assert spec is not None
-    assert spec.loader is not None
-    module = sys.modules[spec.name] = module_from_spec(spec)  # where dataclasses look for the module of a class
-    spec.loader.exec_module(module)
-    return module
-
-
 @contextmanager
 def user_code(name: str, function: Callable[..., Any] | None = None) -> Iterator[None]:
     """Report an error in a workload with its line, preferably in the file of ``function``.
@@ -146,7 +134,7 @@ def user_code(name: str, function: Callable[..., Any] | None = None) -> Iterator
     try:
         with redirect_stdout(sys.stderr):
             yield
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         frames, file = traceback.extract_tb(error.__traceback__), function and function.__code__.co_filename
         own = [frame for frame in frames if frame.filename == file and Path(file).parent != Path(__file__).parent]
         last = (own or frames)[-1]

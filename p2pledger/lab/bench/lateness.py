@@ -3,10 +3,10 @@
 Latency counts from an order's due time, so it includes the generator's lag. A figure's *tolerance* is 5 % of it, and at
 least 1 ms. An order is *late* for a figure if it left more than that tolerance after it was due.
 
-A percentile is a rank. A pause that makes k orders late also delays the receipts of about k others, so without it the
-percentile would be at most 2k ranks lower. It is stated if the latency of that rank is within the tolerance. It is also
-stated if k is negligible: at most 1 % of the n orders, or for the median less than the square root of n, which is the
-half-width of the median's own 95 % confidence interval, in ranks.
+A percentile is a rank. A pause that makes k orders late also delays the receipts of about k others. Each of them raises
+the p-quantile by one rank if it would otherwise have been below it, as a share p of all orders are. So a percentile is
+stated if the latency 2kp ranks lower is within the tolerance. It is also stated if k is negligible: at most 1 % of the
+n orders, or for the median less than the square root of n, the half-width of its own 95 % confidence interval in ranks.
 
 A rate is a count. A lag changes it only by carrying orders across the start or the end of the window, and then by at
 most the share of the window that the lag lasted. The rate is withheld if a lag of over 5 % of the window was under way
@@ -99,7 +99,7 @@ def _can_have_moved(latencies: Histogram, lags: Histogram, share: float) -> bool
     late = lags.over + sum(orders for bucket, orders in lags.counts.items() if ceiling_of(bucket) > tolerance_us)
     if late <= _NEGLIGIBLE_SHARE * count or (share == _SHARES["p50_ms"] and late < sqrt(count)):
         return False
-    lowest_rank = ceil(share * count) - 2 * late
+    lowest_rank = ceil(share * count) - ceil(2 * late * share)
     return lowest_rank < 1 or measured_us - _percentile_us(latencies, (lowest_rank - 0.5) / count) > tolerance_us
 
 

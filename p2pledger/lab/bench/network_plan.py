@@ -19,11 +19,13 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.directory.config import NETWORK_FILE, manifest_text
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms
 from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.storage.files import read_bounded
 from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters, unused_parameter_warnings
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.responses.governance import RuleLine
+from p2pledger.primitives.text.saved_text import decode_text
 
 _NOT_COPIED: Final = frozenset(
     {
@@ -66,6 +68,18 @@ def link_file(links: str) -> Iterator[Path | None]:
     with TemporaryFolder("p2pledger-bench-") as folder:
         (path := folder.path / NETWORK_FILE).write_text(links, encoding="utf-8")
         yield path if links else None
+
+
+def read_network(path: Path) -> str:
+    """Return the text of a network manifest. Raises an error if the file cannot be read or is not a valid manifest."""
+    try:
+        data = read_bounded(path)
+    except OSError as error:
+        why = error.strerror or str(error)
+        raise InvalidInput("the network's description cannot be read", where=str(path), why=why, code="usage") from None
+    text = decode_text(data, str(path), code="usage")
+    Topology.parse(text, where=str(path))
+    return text
 
 
 def plan_network(path: Path | None, links: str = "", validators: int | None = None) -> NetworkPlan:

@@ -44,6 +44,13 @@ class _Axis:
     is_log: bool
     start: float
     end: float
+    categories: tuple[str, ...] = ()
+
+    @property
+    def label_rows(self) -> int:
+        """The text lines over which the labels of categories are staggered, so that neighbours do not overlap."""
+        widest = _LETTER * max((len(_short(name)) + 1 for name in self.categories), default=0)
+        return max(1, min(len(self.categories), ceil(widest * len(self.categories) / (self.end - self.start))))
 
     def at(self, value: float) -> float:
         if self.is_log:
@@ -53,6 +60,8 @@ class _Axis:
         return self.start + (self.end - self.start) * min(max(share, 0.0), 1.0)
 
     def ticks(self) -> list[float]:
+        if self.categories:
+            return list(range(len(self.categories)))
         if self.is_log:
             exponents = range(floor(log10(self.low)), ceil(log10(self.high)) + 1)
             found = [10.0**exponent * step for exponent in exponents for step in (1, 2, 5)]
@@ -75,11 +84,13 @@ def plot(
     log_y: bool = False,
     limit: tuple[str, float] | None = None,
     marker: tuple[str, float] | None = None,
+    categories: Sequence[str] = (),
 ) -> str:
     """Return one figure, or a sentence if there is nothing to draw. A logarithmic axis omits values that are not
     positive.
 
-    ``limit`` is the name and the height of a dashed horizontal line, and ``marker`` is a vertical one.
+    ``limit`` is the name and the height of a dashed horizontal line, and ``marker`` is a vertical one. With
+    ``categories``, each x is an index into these texts, and the points are not joined.
     """
     kept = [_visible(line, log_x, log_y) for line in lines]
     kept = [line for line in kept if line.points]
@@ -92,6 +103,9 @@ def plot(
     height = max(_HEIGHT, _TOP + _BOTTOM + _TEXT_LINE * len(kept))
     horizontal = _axis([*xs, marker[1]] if marker else xs, log_x, _LEFT, _WIDTH - _NAME_GAP - letters * _LETTER)
     vertical = _axis([*ys, limit[1]] if limit else ys, log_y, height - _BOTTOM, _TOP)
+    if categories:
+        horizontal = _Axis(-0.5, len(categories) - 0.5, False, horizontal.start, horizontal.end, tuple(categories))
+        height += _TEXT_LINE * (horizontal.label_rows - 1)
     parts = [
         f'<svg viewBox="0 0 {_WIDTH} {height}" role="img" aria-label="{escape(title)}">',
         *_grid(horizontal, vertical, x_name, y_name),
@@ -158,15 +172,17 @@ def _axis(values: Sequence[float], is_log: bool, start: float, end: float) -> _A
 
 def _grid(horizontal: _Axis, vertical: _Axis, x_name: str, y_name: str) -> Iterable[str]:
     right, bottom = horizontal.end, vertical.start
-    for value in horizontal.ticks():
-        x = horizontal.at(value)
+    for number, value in enumerate(horizontal.ticks()):
+        x, y = horizontal.at(value), bottom + 16 + _TEXT_LINE * (number % horizontal.label_rows)
+        label = escape(_short(horizontal.categories[number])) if horizontal.categories else _number(value)
         yield f'<line class="grid" x1="{x:.1f}" y1="{_TOP}" x2="{x:.1f}" y2="{bottom}"/>'
-        yield f'<text x="{x:.1f}" y="{bottom + 16}" text-anchor="middle">{_number(value)}</text>'
+        yield f'<text x="{x:.1f}" y="{y}" text-anchor="middle">{label}</text>'
     for value in vertical.ticks():
         y = vertical.at(value)
         yield f'<line class="grid" x1="{_LEFT}" y1="{y:.1f}" x2="{right}" y2="{y:.1f}"/>'
         yield f'<text x="{_LEFT - 6}" y="{y + 4:.1f}" text-anchor="end">{_number(value)}</text>'
-    yield f'<text x="{(_LEFT + right) / 2}" y="{bottom + 38}" text-anchor="middle">{escape(x_name)}</text>'
+    below = bottom + 38 + _TEXT_LINE * (horizontal.label_rows - 1)
+    yield f'<text x="{(_LEFT + right) / 2}" y="{below}" text-anchor="middle">{escape(x_name)}</text>'
     middle = (_TOP + bottom) / 2
     yield f'<text x="14" y="{middle}" text-anchor="middle" transform="rotate(-90 14 {middle})">{escape(y_name)}</text>'
 
@@ -187,14 +203,15 @@ def _draw(number: int, line: Line, horizontal: _Axis, vertical: _Axis) -> Iterab
     colour = f"c{number % _COLOURS}"
     places = [(horizontal.at(x), vertical.at(y)) for x, y in line.points]
     path = " ".join(f"{x:.1f},{y:.1f}" for x, y in places)
-    yield f'<polyline class="line {colour}" points="{path}"/>'
+    if not horizontal.categories:
+        yield f'<polyline class="line {colour}" points="{path}"/>'
     if line.low and line.high:
         for (x, _), low, high in zip(places, line.low, line.high, strict=True):
             yield (
                 f'<line class="line {colour}" x1="{x:.1f}" x2="{x:.1f}" y1="{vertical.at(low):.1f}" '
                 f'y2="{vertical.at(high):.1f}"/>'
             )
-    if len(places) <= 40:
+    if len(places) <= 40 or horizontal.categories:
         for x, y in places:
             yield _mark(_MARKS[number % len(_MARKS)], colour, x, y)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -41,6 +42,9 @@ def fresh_run(
     """
     if command is _WORKER:  # Its options depend on the working folder of this moment.
         command = module_command("p2pledger.lab.bench.worker")
+    task: dict[str, Any] = {"kind": kind, "plan": dict(plan), "options": dict(options or {})}
+    if ":" in plan.get("workload", ""):  # A user's code finds the modules that it finds in this process.
+        task["import_folders"] = [os.path.abspath(folder) for folder in sys.path]
     process = start_child(command)
     assert process.stdin is not None
     assert process.stdout is not None
@@ -58,7 +62,7 @@ def fresh_run(
         alarm.start()
     try:
         with suppress(BrokenPipeError), process.stdin:  # A process that has ended is reported below.
-            process.stdin.write(json.dumps({"kind": kind, "plan": dict(plan), "options": dict(options or {})}).encode())
+            process.stdin.write(json.dumps(task).encode())
         values: dict[str, Any] | None = None
         for line in process.stdout:
             told = json.loads(line)

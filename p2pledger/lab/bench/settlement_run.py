@@ -34,6 +34,7 @@ from p2pledger.client.access.directory import usage_of
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
 from p2pledger.cluster.temporary import TemporaryFolder
+from p2pledger.engine.ledger.parameters_in_force import changes_refusal_reason
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
@@ -119,6 +120,8 @@ NATIVE: Final = "native"
 LIBRARY: Final = "library"
 _INTERFACES: Final = {LIBRARY: library, "fix": fix, "http": web, "http-lists": web_lists, "http-drafts": web_drafts}
 _MAX_FAULTS: Final = 50
+_MAX_DEGREE: Final = 512
+"""``neighbours_of`` numbers its rings with one byte."""
 _RETENTION_DAYS: Final = 2
 _INDEXED_WITHIN_S: Final = 600.0
 
@@ -184,7 +187,13 @@ class Plan:
         if self.investors < MIN_INVESTORS:
             raise InvalidInput(f"the workload 'market' needs at least {MIN_INVESTORS} investors", code="usage")
         self._check_interface()
-        self.cluster_parameters()
+        parameters = self.cluster_parameters()
+        if why := changes_refusal_reason(self.engine, parameters, terms_to_vote(self.parameters, parameters)):
+            raise InvalidInput("a vote cannot set these parameters", why=why, code="usage")
+        if not 0 <= self.degree <= _MAX_DEGREE:
+            raise InvalidInput(f"degree must be from 0 to {_MAX_DEGREE}", code="usage")
+        if self.disk and not (os.path.isdir(self.disk) and os.access(self.disk, os.W_OK | os.X_OK)):
+            raise InvalidInput("disk must be a writable folder", where=self.disk, code="usage")
         names = validator_names(self.validators)
         if self.network:
             Topology.parse(self.network).check_names(names)
@@ -363,9 +372,6 @@ async def run_plan(
     count = sum(1 for _ in moments_of(plan))
     script = script_of(plan.workload)
     source = trades_for(plan, count) if script is None else TradeSource(World(BROKERS, (), (), {}), iter(()), count, "")
-    if plan.workload == MARKET and count > MAX_TRANSACTIONS:
-        what = f"the workload 'market' has only {MAX_TRANSACTIONS:,} transactions, but {count:,} are scheduled"
-        raise InvalidInput(what, why="the brokers cannot have more open repos", code="usage")
     members = (
         [VENUE, *REGULATORS] if plan.workload == MARKET else [VENUE] * (plan.workload in (*_DESKS, ORDERS, OWN_SIDES))
     )
@@ -395,6 +401,9 @@ async def run_plan(
 
 def trades_for(plan: Plan, count: int) -> TradeSource:
     """Return the ``count`` trades of a plan. Raises InvalidInput if its workload has fewer."""
+    if plan.workload == MARKET and count > MAX_TRANSACTIONS:
+        what = f"the workload 'market' has only {MAX_TRANSACTIONS:,} transactions, but {count:,} are scheduled"
+        raise InvalidInput(what, why="the brokers cannot have more open repos", code="usage")
     source = workload(plan.workload, count, plan.seed, money_register=BANK)
     if source.count < count:
         raise InvalidInput(

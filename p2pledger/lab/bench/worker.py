@@ -23,9 +23,11 @@ if TYPE_CHECKING:
 
 __all__ = ["main"]
 
+_reports = sys.__stdout__
+
 
 def _tell(key: str, value: Any) -> None:
-    print(json.dumps({key: value}), file=sys.__stdout__, flush=True)  # A workload's prints are redirected.
+    print(json.dumps({key: value}), file=_reports, flush=True)
 
 
 def _tell_error(**error: str) -> None:
@@ -33,7 +35,7 @@ def _tell_error(**error: str) -> None:
         _tell("error", error)
     except BrokenPipeError:
         # Whoever asked was killed, and nobody reads this. The interpreter must not try it again when it ends.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        os.dup2(os.open(os.devnull, os.O_WRONLY), (_reports or sys.stdout).fileno())
 
 
 class _Told:
@@ -82,6 +84,9 @@ def _run(task: dict[str, Any], progress: Progress) -> object:
     from p2pledger.lab.bench.outage import run_with_outage
     from p2pledger.lab.bench.settlement_run import Plan, run_plan
     from p2pledger.lab.bench.storage import StoragePlan, run_storage
+    from p2pledger.lab.bench.user_modules import add_import_folders
+
+    add_import_folders(task.get("import_folders", ()))
 
     # Elsewhere than at a checkpoint, Ctrl-C can hit Trio while it starts a task.
     run = partial(trio.run, restrict_keyboard_interrupt_to_checkpoints=True)
@@ -97,4 +102,7 @@ def _run(task: dict[str, Any], progress: Progress) -> object:
 
 
 if __name__ == "__main__":
+    # The output of a workload's own child processes must not get among the reports.
+    _reports = os.fdopen(os.dup(1), "w", encoding="utf-8")
+    os.dup2(2, 1)
     sys.exit(main())

@@ -164,4 +164,5 @@ def test_a_wrong_result_and_a_regression_end_with_one(tmp_path: Path, capsys: py
     assert not tell(after, as_json=False)
     told = capsys.readouterr().out
     assert "correct" in told
-    assert " no " in told.splitlines()[-1]
+    assert told.splitlines()[-2].endswith(" no")
+    assert told.splitlines()[-1] == "fixed:10, what was wrong: VENUE-A did not answer at the end"

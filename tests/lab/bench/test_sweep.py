@@ -1,6 +1,8 @@
 """Sweeps from Python: their plans, their rows and their plot."""
 
 import runpy
+from functools import partial
+from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
@@ -8,10 +10,19 @@ import pytest
 from p2pledger import InvalidInput, P2PLedgerError
 from p2pledger.lab.bench import sweep as module
 from p2pledger.lab.bench.sweep import plot_rows, sweep
+from p2pledger.lab.load.trades import Trade
 from tests.example_programs import REPOSITORY
 from tests.foreign_values import Int64
 
 SHORT = {"rate": 50, "seconds": 1, "warmup_s": 0}
+
+
+def few_trades(world, rng):
+    return [Trade.plain("broker-1", "broker-2", "CND100000017@CSDC", 1, "CNY@ICBC", price=1)] * 100
+
+
+async def no_setup():
+    yield
 
 
 @pytest.fixture
@@ -66,6 +77,16 @@ def test_dependent_limits_follow_the_block_size(plans, given, limits):
         ({"rate": float("nan")}, "nan"),
         ({"arrivals": "fixed:5"}, "both"),
         ({"runs": 0}, "positive"),
+        ({"disk": ["", Path("no-such-folder")]}, "writable folder"),
+        ({"degree": [0, -2]}, "degree"),
+        ({"network": ["", "no-such.toml"]}, "cannot be read"),
+        ({"network": ["", "[network"]}, "network="),
+        ({"block_work": [0, 1]}, "block_work below"),
+        ({"workload": few_trades, "rate": [50, 500]}, "only 100 trades"),
+        ({"workload": ["dvp", no_setup]}, "wrong parameters"),
+        ({"workload": ["dvp", lambda world, rng: []]}, "no top-level function"),
+        ({"workload": partial(few_trades)}, "no top-level function"),
+        ({"engine": Path("pow")}, "must be a string"),
     ],
 )
 def test_a_bad_setting_is_refused_before_any_run(plans, given, message):
@@ -74,12 +95,31 @@ def test_a_bad_setting_is_refused_before_any_run(plans, given, message):
     assert plans == []
 
 
+def test_functions_and_paths_are_settings(plans, tmp_path):
+    (links := tmp_path / "links.toml").write_text("[network]\nlatency_ms = 3\n")
+    line = "broker-1,broker-2,ZZ0000000008@CCDC,1,CNY@ICBC,1\n"
+    (trades := tmp_path / "trades.csv").write_text("seller,buyer,asset,quantity,money,price\n" + 100 * line)
+    rows = sweep(workload=[few_trades, trades], network=links, disk=tmp_path, runs=1, **SHORT)
+    assert [plan["workload"] for plan in plans] == [f"{__name__}:few_trades", f"file:{trades}"]
+    assert {(plan["network"], plan["disk"]) for plan in plans} == {(links.read_text(), str(tmp_path))}
+    assert (rows[1]["workload"], rows[1]["network"]) == (str(trades), str(links))
+
+
+@pytest.mark.parametrize("log", [False, True])
+def test_texts_label_the_axis_in_the_order_of_the_rows(log):
+    rows = [{"engine": name, "ms": ms} for name, ms in (("simplex", 9), ("<pow>", None), ("dpos", 70), (None, 1))]
+    drawn = list(ElementTree.fromstring(plot_rows(rows, "engine", "ms", log=log)).iter())
+    places = [each.get("x") for name in ("simplex", "<pow>", "dpos") for each in drawn if each.text == name]
+    assert places == sorted(places, key=float)
+    assert [each.get("cx") for each in drawn if each.tag.endswith("circle")] == [places[0], places[2]]
+
+
 def test_a_plot_has_a_line_for_each_group_with_figures():
     rows = [{"size": 1, "ms": 3, "engine": "<a>"}, {"size": 2, "ms": None, "engine": "b"}]
     texts = list(ElementTree.fromstring(plot_rows(rows, "size", "ms", by="engine")).itertext())
     assert "ms, engine <a>" in texts
     assert "ms, engine b" not in texts
-    for arguments in ((rows, "size", "p50"), (rows, "engine", "ms"), (rows[1:], "size", "ms")):
+    for arguments in ((rows, "size", "p50"), (rows, "ms", "engine"), (rows[1:], "size", "ms")):
         with pytest.raises(InvalidInput):
             plot_rows(*arguments)
 
