@@ -250,7 +250,8 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
         values = {"schema": schema, "folder": str(results.folder), "note": results.note, "machine": machine}
         print(json.dumps({**values, **results.summary, "rows": results.rows}, ensure_ascii=False), flush=True)
         return is_correct
-    print(wrap(results.note, table_width()))
+    note = results.note if len(results.note) <= table_width() else results.note.replace("; ", ";\n")
+    print(wrap(note, table_width()))
     if results.rows:
         print(rows_text(results.rows, results.kind))
     if any(row.get("withheld") for row in results.rows):

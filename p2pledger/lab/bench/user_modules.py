@@ -1,7 +1,7 @@
 """Loads a user's Python file or module, so that it finds its neighbours as it does when Python runs it.
 
 The user's folders come before the installed packages. Unlike a script's folder, they come after the standard library:
-the benchmark runs in the same process, and a file called ``queue.py`` must not break it.
+the benchmark runs in the same process, and a neighbour named like a standard module must not break it.
 """
 
 from __future__ import annotations

@@ -11,20 +11,21 @@ from p2pledger import InvalidInput
 from p2pledger.lab.bench.user_modules import load_module
 from p2pledger.lab.bench.workloads import workload
 
-DESK = """
+NEIGHBOUR = "lot_sizes"
+DESK = f"""
 from p2pledger.lab.load.trades import Trade
 
 def sales(world, rng):
-    from lot_sizes import LOT
+    from {NEIGHBOUR} import LOT
     while True:
         yield Trade.plain("broker-1", "broker-2", "CND100000017@CSDC", LOT, "CNY@ICBC", price=5)
 """
-STUDY = """
+STUDY = f"""
 import json, multiprocessing, subprocess
 from pathlib import Path
 from p2pledger.lab.bench.sweep import sweep
 from p2pledger.lab.load.trades import Trade
-from lot_sizes import LOT
+from {NEIGHBOUR} import LOT
 
 def lots(count):
     return count * LOT
@@ -43,9 +44,9 @@ if __name__ == "__main__":
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
     monkeypatch.setattr("sys.path", [*sys.path])
-    (tmp_path / "lot_sizes.py").write_text("LOT = 300\n")
+    (tmp_path / f"{NEIGHBOUR}.py").write_text("LOT = 300\n")
     yield tmp_path
-    for name in "lot_sizes", "sales_desk":
+    for name in NEIGHBOUR, "sales_desk":
         sys.modules.pop(name, None)
 
 
@@ -58,7 +59,7 @@ def test_a_file_imports_its_neighbour_and_hides_no_standard_module(folder, file)
 
 
 def test_a_link_finds_the_neighbours_of_its_target(folder):
-    (folder / "sales_desk.py").write_text("from lot_sizes import LOT\n")
+    (folder / "sales_desk.py").write_text(f"from {NEIGHBOUR} import LOT\n")
     (folder / "elsewhere").mkdir()
     (link := folder / "elsewhere/linked.py").symlink_to(folder / "sales_desk.py")
     assert load_module(str(link)).LOT == 300
