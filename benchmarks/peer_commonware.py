@@ -88,7 +88,13 @@ SETTINGS: Final = {
 }
 """commonware's settings with the lowest latency on loopback and two cores. More cores may favour others."""
 _PIPELINED: Final = {"optimistic_views": 100, "wait_for_parent": False}
-COMETBFT_SETTINGS: Final = peer_cometbft.SETTINGS[TUNED]
+_MAX_UNPACED_PER_S: Final = 100
+"""Above this rate, a pipelining leader is paced. Two cores and one disk cannot make a block for each transaction."""
+COMETBFT_SETTINGS: Final = peer_cometbft.SETTINGS[TUNED] | {
+    "consensus.peer_gossip_sleep_duration": "1ms",
+    "p2p.flush_throttle_timeout": "0s",
+}
+"""CometBFT's settings with the lowest latency at these loads. They cost more processor time than ``TUNED``."""
 _VALIDATORS: Final = 4
 _COLUMNS: Final = {
     "committed_per_s": ("final\nper s", ",.0f"),
@@ -163,8 +169,15 @@ def build() -> tuple[Path, str]:
     return PACKAGE / "target/release/peer_commonware", crate.strip().rpartition("@")[2]
 
 
+def commonware_settings(network: Network, plan: Plan) -> dict[str, int]:
+    settings = {**SETTINGS, **network.commonware}
+    if settings["optimistic_views"] and len(plan.moments()) / plan.seconds > _MAX_UNPACED_PER_S + 1:
+        settings["interval_ms"] = 1000 // _MAX_UNPACED_PER_S
+    return settings
+
+
 def run_commonware(program: Path, tuning: Mapping[str, int], network: Network, plan: Plan) -> Run:
-    settings = {**SETTINGS, **network.commonware, **tuning}
+    settings = {**commonware_settings(network, plan), **tuning}
     with Links(network.delays_ms) as links, tempfile.TemporaryDirectory(prefix="p2pledger-peer-") as folder:
         ports = free_ports(2 * plan.validators)
         routes = links.start(ports[: plan.validators])
@@ -229,7 +242,7 @@ def schedule(options: argparse.Namespace) -> Iterator[Turn]:
         first = number % len(names)
         for arrivals in options.arrivals or network.arrivals:
             plan = Plan(arrivals=arrivals, seconds=options.seconds, warmup_s=options.warmup, seed=1 + number)
-            plan = replace(plan, gateways=network.clients, stages=options.stages).check()
+            plan = replace(plan, gateways=options.clients or network.clients, stages=options.stages).check()
             for name in names[first:] + names[:first]:
                 yield Turn(network, name, plan)
 
@@ -391,6 +404,7 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
     add = parser.add_argument
     add("--networks", nargs="+", choices=NETWORKS, default=list(NETWORKS))
     add("--systems", nargs="+", choices=SYSTEMS, help="by default all, with the release only on loopback")
+    add("--clients", type=int, choices=range(1, 1 + _VALIDATORS), help="how many validators have a client")
     add("--release", default="451179b2", help="a commit, or a source folder with an optimised core; by default 0.6.0")
     add("--cometbft", default="", metavar="DIR", help="its programs, built earlier")
     add("--tune", type=parse_settings, default="{}", metavar="JSON", help="settings of commonware")

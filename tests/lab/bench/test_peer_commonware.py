@@ -70,6 +70,17 @@ def test_each_continent_has_one_client_and_the_published_delays(script):
     assert turn.network.delays_ms[2][1] == 219.6 / 2
 
 
+def test_commonware_pipelines_over_distance_and_is_paced_under_load(script):
+    turns = turns_of(script, "--rounds 1 --networks loopback country --systems commonware")
+    settings = [script.commonware_settings(turn.network, turn.plan) for turn in turns]
+    assert [(each["optimistic_views"], each["interval_ms"]) for each in settings] == [
+        (0, 0),
+        (0, 0),
+        (100, 0),
+        (100, 10),
+    ]
+
+
 def test_tables_show_ratios_and_overloaded_peers(script, tmp_path, capsys):
     systems = {"p2pledger": fake_system(100), "release": fake_system(200, 2)}
     systems |= {"commonware": fake_system(50), "CometBFT": fake_system(200, 100)}
