@@ -39,7 +39,6 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.capacity import block_limits
-from p2pledger.engine.ledger.rule import MATCHES_PER_BLOCK, BlockContext, Refused
 from p2pledger.engine.ledger.tables import Holding, ReplayRow, Table, holding_key, replay_key
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.catalogue import RULES
@@ -47,6 +46,7 @@ from p2pledger.market.conditions.holders import MOST_COUNTED
 from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
 from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
+from p2pledger.market.rule import MATCHES_PER_BLOCK, BlockContext, Refused
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Transfer, read_operation
 from p2pledger.primitives.chain.work import (

@@ -14,6 +14,9 @@ from p2pledger import Client, aio, sync
 from p2pledger._compat.aliases import alias_members
 from p2pledger._compat.renamed import NOT_EXPORTED, RENAMED
 from p2pledger.engine.network.peer_scores import PeerScores
+from p2pledger.lab.sandbox import Sandbox
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import Reading
 from tests.source.modules import PACKAGE, modules, parsed
 
 ENTRIES = [(module, *key.rpartition(".")[::2], new) for module in RENAMED for key, new in RENAMED[module].items()]
@@ -193,3 +196,15 @@ def test_an_abstract_method_is_implemented_by_its_old_name_and_subclass_hooks_st
             return self.value
 
     assert (Fixed(7).poll(), Fixed.label) == (7, "Fixed")
+
+
+def test_the_block_context_may_still_be_passed_as_place():
+    sandbox = Sandbox(["alice"])
+    state, block, key = sandbox.state, sandbox._place, sandbox.keypair("alice").public_key
+    read = Reading(state, place=block, reader=key)
+    assert read.place is read.block is block
+    assert view(state, place=block, reader=key, name="rulebook", arguments=()) == view(
+        state, block, key, "rulebook", ()
+    )
+    with pytest.raises(TypeError, match="multiple values"):
+        Reading(state, block, reader=key, place=block)

@@ -17,7 +17,6 @@ from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header, pin_header
 from p2pledger.engine.ledger.finality import FinalityProof, build_validator_proof, check_finality
 from p2pledger.engine.ledger.proofs import prove
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
@@ -35,6 +34,7 @@ from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.conditions.cross_ledger import LedgerLink
 from p2pledger.market.features.channels.rows import ChannelRow
 from p2pledger.market.features.cross_ledger.light_client import ForeignChain
+from p2pledger.market.rule import Refused
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.blocks import Block

@@ -9,6 +9,7 @@ not see them, which keeps the package from using them. A subclass may override a
 
 An alias cannot cover a parameter, a dataclass field, an enum member, a method that users supply without inheriting it,
 or a name that is sent, stored or printed. Do not rename those, or the names that the manual teaches.
+The one renamed parameter needs a wrapper around each function (``block_parameter.py``).
 """
 
 import sys
@@ -16,11 +17,13 @@ from collections.abc import Callable, Mapping
 from types import FunctionType
 from typing import Any
 
+from p2pledger._compat.block_parameter import accept_place
 from p2pledger._compat.renamed import NOT_EXPORTED, RENAMED
 
 
 def add_released_names(module: str) -> None:
     """Give a module and its classes the aliases that ``RENAMED`` lists for it."""
+    accept_place(sys.modules[module])
     namespace = vars(sys.modules[module])
     members: dict[str, dict[str, str]] = {}
     for released, new in RENAMED.get(module, {}).items():  # ``python -m`` runs a module under another name.

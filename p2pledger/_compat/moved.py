@@ -156,12 +156,14 @@ BY_PACKAGE: Final = {
         "early": "engine.consensus.simplex.next_epoch",
         "pace": "engine.consensus.simplex.timeouts",
     },
+    "p2pledger.engine.ledger": {"gas": "market.gas", "rule": "market.rule", "securities": "market.securities"},
     "p2pledger.ledger": {
         "causes": "market.history.causes",
         "containment": "market.containment",
         "elastic": "market.features.validators.elastic",
         "genesis_state": "market.execution.genesis_state",
         "execution_streams": "market.history.execution_streams",
+        "gas": "market.gas",
         "history": "market.history.by_account",
         "holding_proof": "market.proofs.holding_proof",
         "market": "market",
@@ -172,7 +174,9 @@ BY_PACKAGE: Final = {
         "record_proof": "market.proofs.record_proof",
         "report": "market.history.report",
         "restarts": "market.execution.restarts",
+        "rule": "market.rule",
         "seat_rules": "market.features.validators.seats",
+        "securities": "market.securities",
         "subtrees": "market.history.subtrees",
         "surcharges": "market.execution.surcharges",
         "transition": "market.execution.transition",
@@ -485,7 +489,14 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         },
         "p2pledger.market.reading.readers": {"VIEWS": "p2pledger.market.overview.views:AUDIENCES"},
         "p2pledger.market.holdings.movement": {"move": "p2pledger.market.move:move"},
-        "p2pledger.engine.ledger.rule": {"Place": "p2pledger.engine.ledger.rule:BlockContext"},
+        "p2pledger.market.rule": {"Place": "p2pledger.market.rule:BlockContext"},
+        "p2pledger.engine.ledger.tables": {
+            name: f"p2pledger.market.holdings.flags:{name}" for name in ("AccountFlag", "AssetFlag")
+        },
+        "p2pledger.engine.ledger.rules_in_force": {
+            "ActivateRulesRule": "p2pledger.market.features.governance.activation:ActivateRulesRule",
+            "newest_and_earliest": "p2pledger.market.features.governance.activation:activation_bounds",
+        },
         "p2pledger.engine.server.__main__": {"main": "p2pledger.engine.server.process:main"},
         "p2pledger.market.features.orders.seizure": {
             "take_all": "p2pledger._compat.signatures:take_all",
@@ -501,10 +512,18 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         },
         "p2pledger.engine.ledger.parameters_in_force": {
             "change_parameters": "p2pledger.market.features.governance.parameters:change_parameters",
+            "CHANGEABLE": "p2pledger.market.conditions.parameter_changes:CHANGEABLE",
         },
         "p2pledger.engine.ledger.queries": {
             "Finding": "p2pledger.market.features.accounts.conservation:Finding",
             "check_conservation": "p2pledger.market.features.accounts.conservation:check_conservation",
+            **{
+                name: f"p2pledger.market.holdings.queries:{name}"
+                for name in (
+                    *("HoldingLine", "LockLine", "account_of", "accounts_named", "asset_row", "assets", "holders_of"),
+                    *("holding_of", "holdings_of", "locks_of", "parties", "party_of", "registers"),
+                )
+            },
         },
         "p2pledger.engine.network.contents": {
             "concerns": "p2pledger.market.serving.contents:concerns",

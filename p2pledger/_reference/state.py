@@ -411,8 +411,8 @@ class Branch:
         (market/execution/surcharges.py). No core decides a transaction that bears one. With 2 the compiled core also
         answers `block_full` where the rules would.
 
-        `matches` is what is left of the block's budget for trading orders (`MatchBudget` in ledger/rule.py).
-        With `gas` (`GasBudget.to_core_tuple` in ledger/gas.py) the compiled core also executes plain calls of programs.
+        `matches` is what is left of the block's budget for trading orders (`MatchBudget` in market/rule.py).
+        With `gas` (`GasBudget.to_core_tuple` in market/gas.py) the compiled core also executes plain calls of programs.
         """
         with self._owned() as tables:
             if not isinstance(columns, Columns):

@@ -64,7 +64,6 @@ from p2pledger.engine.directory.restore_detection import (
     is_marked_original,
     require_newest_votes,
 )
-from p2pledger.engine.ledger.rule import Refused as RuleRefused
 from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.rpc.staleness import StaleAnswer
 from p2pledger.engine.server.safety_stop import require_no_stop, require_not_ended
@@ -77,6 +76,7 @@ from p2pledger.engine.storage.scratch import require_space
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.market.features.governance import key_replacement
 from p2pledger.market.features.governance.rows import LastReplacementRow
+from p2pledger.market.rule import Refused as RuleRefused
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError

@@ -198,6 +198,9 @@ class Application(Protocol[AccessT]):
     def next_task_ms(self, state: Readable) -> int | None:
         """Return when this state needs a block even without transactions; None if never."""
 
+    def notices_outages(self, rules_version: int) -> bool:
+        """Return whether a long gap between two blocks changes results, so that a jump of the clocks needs blocks."""
+
     def next_milestone_ms(self, state: Readable, time_ms: int, *, skips_routine: bool = False) -> int | None:
         """Return the time of the next block that must not be skipped when a development cluster's clocks jump.
 

@@ -31,16 +31,16 @@ from p2pledger.engine.directory.applications import (
     read_application,
 )
 from p2pledger.engine.directory.applications import require_application as require_genesis_application
-from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.lab.determinism import InvariantBroken, Twin
 from p2pledger.market.conditions.applications import require_application
 from p2pledger.market.features.applications.invariants import broken_invariants
 from p2pledger.market.features.applications.running import FAULT_ITEM
+from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
 from p2pledger.primitives.applications.code import require_votable
 from p2pledger.primitives.chain.activation import NEWEST_RULES

@@ -33,8 +33,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import NO_TASKS_RUN as NO_TASKS_RUN
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.outcome import ScheduledTasksResult as ScheduledTasksResult
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue, require_action
 from p2pledger.market.conditions.debts import reserve_returned
@@ -65,8 +64,10 @@ from p2pledger.market.features.settlement.matching.rekeying import begin_matchin
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.market.holdings.stop import current_stop
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.sweep import run_sweep
 from p2pledger.primitives.chain.versions import Gate
 

@@ -34,6 +34,7 @@ from p2pledger.market.serving.members import Members
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, WakeProgram
@@ -89,6 +90,9 @@ class _Market:
 
     def execution_us(self, batch: core.Columns) -> int:
         return batch.count * _TRANSACTION_US + count_legs(batch) * _CONFIDENTIAL_LEG_US
+
+    def notices_outages(self, rules_version: int) -> bool:
+        return Gate.NO_FAULT_NO_PENALTY.applies(rules_version)
 
     def next_milestone_ms(self, state: Readable, time_ms: int, *, skips_routine: bool = False) -> int | None:
         tasks = [DueItem.of(key) for key, _ in state.scan(Table.DUE, limit=_MAX_SCANNED)]

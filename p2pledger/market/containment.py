@@ -25,9 +25,9 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.outcome import Fault
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import BrokenState
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, PeerFault

@@ -13,7 +13,6 @@ from types import MappingProxyType
 from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
 
 from p2pledger.engine.ledger.books import Books, Readable, Row, RowT
-from p2pledger.engine.ledger.rule import BlockContext, Rule
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.reorganisations import Change
@@ -24,6 +23,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation, Original
 from p2pledger.market.reading.indexes import Index, by_table
 from p2pledger.market.reading.readers import Tells
+from p2pledger.market.rule import BlockContext, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass

@@ -16,15 +16,9 @@ from functools import reduce
 from operator import or_
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    require_account,
-    require_amount,
-    require_asset,
-    require_no_overflow,
-)
-from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Flow
+from p2pledger.engine.ledger.tables import Asset, Flow
 from p2pledger.market.conditions.certificates import AuthorisedGuard, CertificateGuard
 from p2pledger.market.conditions.concerns import BY_ASSET, is_concerned
 from p2pledger.market.conditions.corporate_actions import MaturityGuard, RecordGuard
@@ -41,8 +35,16 @@ from p2pledger.market.conditions.programs import ProgramGuard
 from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
 from p2pledger.market.conditions.restrictions import RestrictionGuard
 from p2pledger.market.holdings.buckets import Spot, put_into, require_in, take_from
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Guard, Movement, SupplyGuard
 from p2pledger.market.holdings.prior_rights import note_change
+from p2pledger.market.rule import (
+    BlockContext,
+    require_account,
+    require_amount,
+    require_asset,
+    require_no_overflow,
+)
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
@@ -261,3 +263,6 @@ def _sums_after(books: Books, movement: Movement, row: Asset) -> Asset | Flow:
         return replace(flow, arrived=flow.arrived + amount)
     require_no_overflow(flow.departed, amount)
     return replace(flow, departed=flow.departed + amount)
+
+
+add_released_names(__name__)

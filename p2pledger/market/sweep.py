@@ -35,7 +35,6 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, decode_row
 from p2pledger.engine.ledger.outcome import NOT_SWEPT, Fault, SweepResult
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.calendars import CalendarRow
@@ -50,6 +49,7 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.packed import Page
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.parameters import DEFAULT_WINDOW_DAYS, Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX

@@ -315,7 +315,7 @@ struct p2l_moved {
 /* What trading orders take from a block, and the rules that refusals add to its receipts. */
 enum { P2L_RULE_NAME_MAX = 64 };
 struct p2l_trading {
-    uint64_t matches_left; /* in and out: MatchBudget in ledger/rule.py */
+    uint64_t matches_left; /* in and out: MatchBudget in market/rule.py */
     struct p2l_named_rule {
         size_t transaction, size;
         char text[P2L_RULE_NAME_MAX]; /* UTF-8, not terminated */
@@ -330,7 +330,7 @@ struct p2l_buffer {
  * party and a big-endian number. */
 enum { P2L_EMITTED = 32 + 8 };
 struct p2l_calls {
-    uint64_t chain_id, limit, makers, spent, maker_spent, work_limit; /* in: GasBudget in ledger/gas.py */
+    uint64_t chain_id, limit, makers, spent, maker_spent, work_limit; /* in: GasBudget in market/gas.py */
     struct p2l_span emitted_before;
     uint64_t count, used;               /* out: the calls that ran, and their gas */
     struct p2l_buffer emitted, records; /* out, to be freed by the caller */

@@ -4,9 +4,9 @@ from dataclasses import fields
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.engine.ledger import gas
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import LastTradeNumber
+from p2pledger.market import gas
 from p2pledger.market.conditions import debts
 from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.corporate_actions import (
@@ -83,6 +83,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.pacing import Pass
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage

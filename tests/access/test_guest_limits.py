@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 import trio
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.transport.callers import Caller
@@ -14,6 +13,7 @@ from p2pledger.engine.network.transport.guests import GuestLimits
 from p2pledger.market.overview.views import AUDIENCES
 from p2pledger.market.reading.guests import GUEST_VIEWS
 from p2pledger.market.reading.readers import Reader, Tells
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.services.web import guests

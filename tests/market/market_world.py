@@ -27,7 +27,6 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.engine.ledger.trade_records import LastTradeNumber, has_records, is_loose, stored_table
 from p2pledger.market.catalogue import CATALOGUE
@@ -41,6 +40,7 @@ from p2pledger.market.features.programs.running import Run
 from p2pledger.market.history.report import movements, told
 from p2pledger.market.holdings.movement import Purpose
 from p2pledger.market.reading.indexes import IndexPage, progress_key, progress_of
+from p2pledger.market.rule import BlockContext
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register

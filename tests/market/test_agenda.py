@@ -8,11 +8,11 @@ from types import MappingProxyType
 import pytest
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.market import agenda
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, next_due_ms, schedule, unschedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.reasons import Reason
@@ -202,8 +202,8 @@ def test_every_kind_has_a_handler() -> None:
 
 
 def test_the_rows_of_the_queue_count_for_the_securities_root_and_travel_in_snapshots() -> None:
-    from p2pledger.engine.ledger.securities import securities_root
     from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+    from p2pledger.market.securities import securities_root
 
     world = founded()
     before = securities_root(world.version)

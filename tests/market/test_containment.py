@@ -9,11 +9,11 @@ import pytest
 
 from p2pledger import _reference, core, market
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import BrokenState, Holding, Native, Party, Table, holding_key
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.containment import has_local_cause
 from p2pledger.market.overview.views import view
+from p2pledger.market.rule import Refused
 from p2pledger.primitives import codec
 from p2pledger.primitives.chain.transactions import Issue, Transaction, Transfer
 from p2pledger.primitives.codec import encode

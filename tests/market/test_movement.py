@@ -11,8 +11,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Flow, Holding, Table
+from p2pledger.engine.ledger.tables import Flow, Holding, Table
 from p2pledger.market import guards as gathered
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.holdings.buckets import (
@@ -28,9 +27,10 @@ from p2pledger.market.holdings.buckets import (
     shift,
     take_from,
 )
-from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason

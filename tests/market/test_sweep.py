@@ -7,10 +7,10 @@ import pytest
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import parameters_by_name, parameters_in_force
 from p2pledger.engine.ledger.queries import parameters_of
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.calendars import NO_CALENDAR
 from p2pledger.market.conditions.retired import RetiredIds, horizon_day, is_retired, remember
 from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.rule import Refused
 from p2pledger.market.sweep import next_work_ms, shifted_ms
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration

@@ -13,7 +13,6 @@ import pytest
 from p2pledger import _reference, core
 from p2pledger.client.api import events
 from p2pledger.engine.ledger import parameters_in_force
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.engine.node.mempool import check_transactions
 from p2pledger.market import catalogue
@@ -28,6 +27,7 @@ from p2pledger.market.features.governance import changes as making
 from p2pledger.market.history.by_account import history_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain import work
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate

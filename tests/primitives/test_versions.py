@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import p2pledger
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Operation, Transfer, _index_by_code
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 

@@ -133,7 +133,12 @@ def parameters(thing: object) -> list[list[Any]] | None:
         found = signature(thing).parameters.values()
     except (TypeError, ValueError):
         return None
-    return [[item.name, item.kind.name, item.default is not Parameter.empty, plain(item.default)] for item in found]
+    function = thing.__init__ if isclass(thing) else getattr(thing, "func", thing)
+    released = getattr(function, "released_parameters", {})  # See _compat/block_parameter.py.
+    return [
+        [released.get(item.name, item.name), item.kind.name, item.default is not Parameter.empty, plain(item.default)]
+        for item in found
+    ]
 
 
 def plain(default: object) -> str | None:

@@ -22,8 +22,8 @@ LAYERS = {
     " < services < lab < sync validation < aio application gossip pytest_plugin < replication < cli < __main__",
     "engine": "forking interruption system < ledger consensus storage signers < application < node < network"
     " < directory rpc < gossip server",
-    "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
-    " < sweep overview < agenda < execution history < serving proofs < index < application",
+    "market": "gas securities < rule < holdings contracts < conditions containment < move reading < feature"
+    " < features < catalogue < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential replica < access",
     "oversight": "reports < data pfmi < verification",
     "services": (

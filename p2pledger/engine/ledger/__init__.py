@@ -1,4 +1,4 @@
-"""The securities ledger: a pure state transition over a state tree."""
+"""The state as the engine knows it: tables, validators, parameters, receipts, proofs and snapshots."""
 
 from typing import TYPE_CHECKING
 

@@ -963,12 +963,12 @@ class Node:
     def _skipped_time_ms(self, parent: Entry) -> int | None:
         """Return the next block's time if it falls in a period that the clock has skipped, else None.
 
-        It is always None under rules versions before ``Gate.NO_FAULT_NO_PENALTY``, which ignore outages.
+        It is always None if the application's rules take no notice of outages.
         """
         header = parent.block.header
         if self._skipped_time is None or parent.outcome is None or header.time_ms >= self._skipped_time.end_ms:
             return None
-        if not Gate.NO_FAULT_NO_PENALTY.applies(header.protocol_version):
+        if not self.application.notices_outages(header.protocol_version):
             return None
         time_ms = self._skipped_time.block_time_ms(
             self.application, parent.outcome.version, header.height, header.time_ms

@@ -13,11 +13,11 @@ from itertools import count
 from statistics import median
 from typing import Final
 
-from p2pledger.engine.ledger.gas import GAS_PER_MS
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.lab.bench.chain import START_MS, Chain
 from p2pledger.lab.bench.slow_programs import LARGE_CODE, PRICE_NAME, creation_code, slow_deployments, slow_programs
 from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
+from p2pledger.market.gas import GAS_PER_MS
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction, Transfer
 from p2pledger.primitives.errors import InvalidInput

@@ -34,7 +34,6 @@ from p2pledger.client.access.directory import usage_of
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
 from p2pledger.cluster.temporary import TemporaryFolder
-from p2pledger.engine.ledger.parameters_in_force import changes_refusal_reason
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
@@ -89,6 +88,7 @@ from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.timer import alarm
 from p2pledger.lab.load.trades import TradeSource, World
 from p2pledger.lab.load.workload import Setup
+from p2pledger.market.conditions.parameter_changes import changes_refusal_reason
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import ENGINES, Genesis
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS, Parameters

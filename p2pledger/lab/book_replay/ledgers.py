@@ -12,17 +12,17 @@ import trio
 from p2pledger import core
 from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.history.report import told
+from p2pledger.market.holdings import queries
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, Transaction

@@ -14,7 +14,6 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.directory.applications import genesis_entry
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.lab.application_calls import draw_calls, funds_for
 from p2pledger.lab.determinism import Nondeterministic, Twin
 from p2pledger.lab.sim.evidence import Evidence
@@ -27,6 +26,7 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.applications.invariants import broken_invariants
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.code import ApplicationCode, allow_code
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis, Register

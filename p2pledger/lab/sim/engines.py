@@ -2,7 +2,7 @@
 
 A seed gives the same trades to five networks that differ only in the engine of their genesis. No trade can fail: every
 broker has more of both assets than it can ever give away. Then the holdings at the end do not depend on the order of
-the trades, and so neither does the root over the securities tables (``ledger/securities.py``), though native money,
+the trades, and so neither does the root over the securities tables (``market/securities.py``), though native money,
 rewards, stakes, replay memory and the rows of the engines differ. They are compared with each other, and with a recount
 that adds up the trades and knows no ledger.
 
@@ -18,7 +18,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.securities import securities_root
 from p2pledger.engine.ledger.tables import Holding, Table, asset_of
 from p2pledger.engine.network.peer import Peer
 from p2pledger.lab.sim.checkers import judge
@@ -27,6 +26,7 @@ from p2pledger.lab.sim.market import BOND, BROKERS, CASH, Market, Order
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Scenario
+from p2pledger.market.securities import securities_root
 from p2pledger.primitives.chain.transactions import Define, Issue, delivery_versus_payment
 from p2pledger.primitives.names import asset_text, genesis_account_id
 

@@ -7,11 +7,11 @@ accounts, such programs are listed separately. The rules that read all live acco
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.orders import MAX_ACCOUNTS_TOGETHER
 from p2pledger.market.conditions.parties import PartyAccount, finished_prefix, live_accounts_of
 from p2pledger.market.conditions.programs import is_finished_program
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 

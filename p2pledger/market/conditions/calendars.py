@@ -28,8 +28,8 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.calendars import (
     AS_ON_OTHER_DAYS,

@@ -14,12 +14,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Party, Table, TableRow
 from p2pledger.market.conditions.instruments import holds_until
 from p2pledger.market.conditions.parties import holder_of, party_of
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -122,3 +123,6 @@ def judge(books: Books, block: BlockContext, asset: bytes, party: bytes) -> None
             raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, f"not {topic}"))
     if rules.countries and country_of(books, block, party) not in rules.countries:
         raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, COUNTRY))
+
+
+add_released_names(__name__)

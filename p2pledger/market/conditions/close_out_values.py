@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterator
 from fractions import Fraction
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.bonus_issues import pending_ratio
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -26,6 +24,8 @@ from p2pledger.market.conditions.corporate_actions import (
 )
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.valuation import DatedPrice, par_rate
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.text.dates import DAY_MS

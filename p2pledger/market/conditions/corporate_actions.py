@@ -27,17 +27,18 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import TYPE_CHECKING, Annotated, ClassVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
+from p2pledger.engine.ledger.tables import NOBODY, Holding, PartRow, Table
 from p2pledger.market.conditions.bonus_issues import pending_bonus
 from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
 from p2pledger.market.conditions.needed import Need
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -555,3 +556,6 @@ class MaturityGuard:
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
+
+
+add_released_names(__name__)

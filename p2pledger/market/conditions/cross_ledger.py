@@ -10,9 +10,9 @@ from enum import IntEnum
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.needed import Need
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

@@ -20,7 +20,6 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY, Table, TableRow, register_of
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import (
@@ -32,6 +31,7 @@ from p2pledger.market.conditions.parties import (
     sub_account_of,
     sub_accounts_in,
 )
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.parties import AccountKind, Role
 from p2pledger.primitives.reasons import Reason

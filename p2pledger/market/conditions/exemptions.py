@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.order_effects import scopes_of
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.holdings.flags import asset_flags, set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, asset_flags, set_asset_flag
 from p2pledger.market.holdings.pacing import request_urgent_pass
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

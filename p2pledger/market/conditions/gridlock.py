@@ -8,11 +8,11 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.debts import reserved_for_debts
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
 
 MAX_STEPS: Final = 32

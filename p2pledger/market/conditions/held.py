@@ -26,9 +26,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice, product
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag
+from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, rows_over
 from p2pledger.market.conditions.parties import (
@@ -39,7 +39,9 @@ from p2pledger.market.conditions.parties import (
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.programs import partition_program_accounts
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.prior_rights import SUMMED_BUCKETS, are_summed, bucket_sum
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
@@ -310,3 +312,6 @@ def _holds(
             yield _Hold(identifier, order, (subject,), False, row.holds, row.base)
         if row.all_hold:
             yield _Hold(identifier, order, accounts, True, row.all_hold, EVERYTHING)
+
+
+add_released_names(__name__)

@@ -39,10 +39,10 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, PartRow, Table, TableRow
+from p2pledger.engine.ledger.tables import NOBODY, Holding, PartRow, Table, TableRow
 from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.claims import HolderRules, rule_name
 from p2pledger.market.conditions.corporate_actions import holders_behind
@@ -50,8 +50,9 @@ from p2pledger.market.conditions.custody import beneficiaries_of, is_omnibus
 from p2pledger.market.conditions.instruments import circulating, instrument_of
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.holdings.buckets import Bucket
-from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -420,3 +421,6 @@ def _miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
             found.append((asset, NOBODY, "a counted asset has no flag", 1, 0))
     found += [(asset, NOBODY, "holders of an asset without rules are counted", 0, rows) for asset, rows in kept.items()]
     return found
+
+
+add_released_names(__name__)

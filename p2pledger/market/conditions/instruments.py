@@ -15,12 +15,14 @@ from fractions import Fraction
 from math import ceil, prod
 from typing import ClassVar, Final, Self
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import Asset, AssetFlag, Flow, ParameterRow, Table, TableRow, parameter_key
+from p2pledger.engine.ledger.tables import Asset, Flow, ParameterRow, Table, TableRow, parameter_key
 from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.reorganisations import note_reorganised, timed_changes
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -254,3 +256,6 @@ class IssueGuard:
         size = instrument.issue_size
         if size and used_issue_size(books, block, movement.asset) + movement.amount > size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(movement.asset)}")
+
+
+add_released_names(__name__)

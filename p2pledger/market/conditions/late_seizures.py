@@ -13,7 +13,6 @@ from collections.abc import Iterable
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -25,6 +24,7 @@ from p2pledger.market.conditions.corporate_actions import (
 )
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.reorganisations import Closure, closed_before
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

@@ -20,11 +20,13 @@ from fractions import Fraction
 from itertools import product
 from typing import ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table, TableRow
+from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table, TableRow
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -195,3 +197,6 @@ class TrustGuard:
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
+
+
+add_released_names(__name__)

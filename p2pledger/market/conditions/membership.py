@@ -10,10 +10,11 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.order_effects import is_omnibus_frozen
 from p2pledger.market.conditions.parties import SubAccount, customer_of, holder_of, party_named, same_party
+from p2pledger.market.holdings.flags import AccountFlag
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.approvals import ExecuteApproved

@@ -24,12 +24,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AssetFlag, Table, TableRow
+from p2pledger.engine.ledger.tables import NOBODY, Table, TableRow
 from p2pledger.market.conditions.parties import has_role, holder_of
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -253,3 +255,6 @@ class MoneySupplyGuard:
 
 MONEY_GUARD: Final = MoneyGuard()
 MONEY_SUPPLY_GUARD: Final = MoneySupplyGuard()
+
+
+add_released_names(__name__)

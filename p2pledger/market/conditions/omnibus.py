@@ -16,10 +16,10 @@ from collections.abc import Collection, Mapping
 from hashlib import sha256
 from typing import TYPE_CHECKING, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table
 from p2pledger.market.conditions import holders, orders
 from p2pledger.market.conditions.corporate_actions import write_down_before
 from p2pledger.market.conditions.custody import (
@@ -33,7 +33,9 @@ from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.parties import sub_account_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 
@@ -205,3 +207,6 @@ def require_unordered(
             free -= held.amount
             if free < amount:
                 raise Refused(Reason.ORDER_STOPS, rule=orders.name_of(held.order))
+
+
+add_released_names(__name__)

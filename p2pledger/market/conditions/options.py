@@ -9,11 +9,11 @@ from math import ceil
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.certificates import GrantOfClass, class_of, label_id
 from p2pledger.market.conditions.corporate_actions import require_action
 from p2pledger.market.conditions.reorganisations import Change, Credit, Term
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market import vesting
 from p2pledger.primitives.market.cap_table import GrantOptions

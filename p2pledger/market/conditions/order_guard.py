@@ -17,9 +17,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag
+from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import (
@@ -36,7 +36,9 @@ from p2pledger.market.conditions.orders import (
     taking,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -194,3 +196,6 @@ def _catch_credit(books: Books, block: BlockContext, asset: bytes, account: byte
 
 
 ORDER_GUARD = OrderGuard()
+
+
+add_released_names(__name__)

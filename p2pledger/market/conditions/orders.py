@@ -22,10 +22,10 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow
+from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table, TableRow
 from p2pledger.market.conditions.exemptions import PastExemption, keep_exemption, requeue_stopped_trades
 from p2pledger.market.conditions.late_seizures import Seized, note_seized
 from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, Attachment, OrderOver, rows_over
@@ -42,8 +42,9 @@ from p2pledger.market.conditions.powers import Outcome
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, encumbrances_of, locked_by
 from p2pledger.market.holdings.due import DueKind, unschedule
-from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -397,3 +398,6 @@ def taking(
         note_seized(books, block, asset, [order.seized(account, order.target, amount)])
         purpose = Purpose(order, identifier)
         yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code, purpose)
+
+
+add_released_names(__name__)

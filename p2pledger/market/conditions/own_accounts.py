@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.custody import is_omnibus
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.conditions.segregation import is_segregated
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 

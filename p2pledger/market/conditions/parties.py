@@ -17,8 +17,8 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY, ParameterRow, PartRow, Party, Table, TableRow, parameter_key
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.parties import AccountKind, Role, Tier

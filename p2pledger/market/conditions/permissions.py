@@ -28,17 +28,18 @@ from itertools import compress, islice
 from operator import not_
 from typing import TYPE_CHECKING, ClassVar, Final, Self
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, decode_row
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag, PartRow, Party, Table, TableRow, register_of
+from p2pledger.engine.ledger.tables import NOBODY, Asset, PartRow, Party, Table, TableRow, register_of
 from p2pledger.market.conditions.instruments import class_of, holds_until
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import customer_of, has_role, party_of, roles_in_force
 from p2pledger.market.conditions.rulebook import Article, article_of, as_voted
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import Gate
@@ -487,3 +488,6 @@ def is_setter(books: Books, by: bytes, permission: Permission) -> bool:
         return by == NOBODY
     party = party_of(books, by) or by
     return party == acting_for(books, permission.by) or has_role(books, party, Role.OPERATOR)
+
+
+add_released_names(__name__)

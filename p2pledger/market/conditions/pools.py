@@ -11,10 +11,11 @@ from enum import IntEnum
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table, register_of
+from p2pledger.engine.ledger.tables import PartRow, Table, register_of
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

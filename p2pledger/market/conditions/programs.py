@@ -11,10 +11,11 @@ from collections.abc import Iterable
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.pools import require_no_pool_account
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication

@@ -23,7 +23,6 @@ from fractions import Fraction
 from typing import Annotated, ClassVar, Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.bonus_issues import pending_ratio
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
@@ -32,6 +31,7 @@ from p2pledger.market.conditions.reorganisations import Change, Involved, lineag
 from p2pledger.market.contracts.decimals import ONE, number_of
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.observed import Observed, UnnamedValue
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput

@@ -32,9 +32,10 @@ from itertools import islice
 from typing import Annotated, ClassVar, NamedTuple
 
 from p2pledger.engine.ledger.books import Books, Row
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

@@ -27,16 +27,16 @@ from math import ceil
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.holdings.buckets import Bucket, Spot
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

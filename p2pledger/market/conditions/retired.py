@@ -12,10 +12,10 @@ from __future__ import annotations
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.engine.ledger.trade_records import has_records
 from p2pledger.market.holdings.packed import MAX_ENTRIES, Page
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason

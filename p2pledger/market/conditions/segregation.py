@@ -22,10 +22,10 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.programs import ProgramRow
+from p2pledger.market.holdings.flags import AccountFlag
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 _KEYLESS: Final = int(AccountFlag.POOL | AccountFlag.PROGRAM)

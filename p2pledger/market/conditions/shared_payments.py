@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections import defaultdict
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Flow
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, OpenAction, require_action
 from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import AnnounceAction
 from p2pledger.primitives.reasons import Reason

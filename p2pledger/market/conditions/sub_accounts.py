@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.membership import wind_down_reason
 from p2pledger.market.conditions.parties import customer_of
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name

@@ -28,8 +28,7 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
 from p2pledger.market.conditions.concerns import account_flags
@@ -47,7 +46,8 @@ from p2pledger.market.conditions.limits import active_limits, require_within
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.holdings.flags import asset_flags
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, asset_flags
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

@@ -15,8 +15,7 @@ from math import ceil
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, register_of
+from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
 from p2pledger.market.conditions.parties import beneficial_owner_of
@@ -25,6 +24,8 @@ from p2pledger.market.conditions.quotes import Quotes, currency_of
 from p2pledger.market.conditions.reorganisations import Change, changes_since, outturn_since, timed_changes
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.observed import Observed
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

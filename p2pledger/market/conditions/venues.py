@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 

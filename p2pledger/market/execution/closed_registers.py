@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.reorganisations import (
     converting_assets,
     grace_period_of,
@@ -15,7 +13,9 @@ from p2pledger.market.features.corporate_actions.register_closure import (
     require_no_paged_seizure,
     require_room_for_freeze,
 )
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import FundAction
 from p2pledger.primitives.market.cap_table import ExerciseOptions

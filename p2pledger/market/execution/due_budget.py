@@ -7,11 +7,11 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.conditions.holders import MOST_COUNTED
 from p2pledger.market.features.instruments.holder_rules import HOLDING_PAGE
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST

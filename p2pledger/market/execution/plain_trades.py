@@ -17,16 +17,15 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of, same_party, sub_account_of
 from p2pledger.market.conditions.permissions import presumed_flags
 from p2pledger.market.conditions.trades import Principals, Trade, TradeLeg, check_trade, ex_actions, note_ex_claims
 from p2pledger.market.execution.prepared_prices import check_prepared_prices
 from p2pledger.market.features.repo.feature import REPO
 from p2pledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.market.holdings.flags import asset_flags
+from p2pledger.market.holdings.flags import AssetFlag, asset_flags
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.applications import CallApplication

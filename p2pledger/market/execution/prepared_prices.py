@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.trades import TradeLeg, require_current_price
 from p2pledger.market.features.approvals.rules import ApprovalRow
 from p2pledger.market.features.drafts.rules import DraftRow
@@ -16,6 +15,7 @@ from p2pledger.market.features.exchange.rows import require_book
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft

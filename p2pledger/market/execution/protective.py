@@ -13,7 +13,6 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.features.channels.rows import ChannelRow
@@ -21,6 +20,7 @@ from p2pledger.market.features.offerings.rows import OfferingRow, Status
 from p2pledger.market.features.repo.rows import RepoRow
 from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.channels import OpenChannel
 from p2pledger.primitives.market.confidential import ReplacePoolKey

@@ -9,7 +9,7 @@ decides whether the rules in Python are needed, which take a hundred times longe
     GUARDED      meets any other flag                          always                ``block_full``
 
 From rules version 6 on, orders and debts count only in the assets that they concern, and more transactions are simple.
-For instructions and trading orders the rules themselves report an unusual case (``WorkMeter`` in ledger/rule.py), which
+For instructions and trading orders the rules themselves report an unusual case (``WorkMeter`` in market/rule.py), which
 makes the transaction GUARDED. Their everyday refusals are free. Every transaction that runs in Python, simple or not,
 also pays for the matches and searches that its charge does not cover.
 
@@ -33,8 +33,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import AccountFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.concerns import (
     BY_ASSET,
     RULED_ACCOUNT,
@@ -47,8 +46,9 @@ from p2pledger.market.conditions.parties import holder_of, sub_account_of
 from p2pledger.market.conditions.permissions import presumed_flags
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.conditions.rulebook import ArticleRow
-from p2pledger.market.holdings.flags import asset_flags
+from p2pledger.market.holdings.flags import AccountFlag, asset_flags
 from p2pledger.market.holdings.stop import current_stop
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MAX_EFFORT, is_simple, surcharge_of

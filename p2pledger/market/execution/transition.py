@@ -53,17 +53,16 @@ from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.stake_total import advance_total
-from p2pledger.engine.ledger.gas import GAS_PER_WORK, GasBudget
 from p2pledger.engine.ledger.outcome import NO_RULES, Fault, Outcome
-from p2pledger.engine.ledger.parameters_in_force import block_gas, capacity_terms, spec_in_force
+from p2pledger.engine.ledger.parameters_in_force import capacity_terms, spec_in_force
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import BlockContext, Refused, WorkMeter, require_account
 from p2pledger.engine.ledger.rules_in_force import require_known_version
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import run_due
 from p2pledger.market.catalogue import CATALOGUE, RULES
 from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.membership import require_may_sign
+from p2pledger.market.conditions.parameter_changes import block_gas
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.sub_accounts import require_customer_business
 from p2pledger.market.containment import (
@@ -96,9 +95,11 @@ from p2pledger.market.features.settlement.legacy.reviews import schedule_retries
 from p2pledger.market.features.settlement.matching.trade_keys import forget_trade_keys
 from p2pledger.market.features.settlement.queue.waking import wake_queues
 from p2pledger.market.features.validators.elastic import count_block
+from p2pledger.market.gas import GAS_PER_WORK, GasBudget
 from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
+from p2pledger.market.rule import BlockContext, Refused, WorkMeter, require_account
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.applications.isolation import STACK_LEVELS, call_with_stack
 from p2pledger.primitives.applications.native_stack import call_with_native_stack

@@ -12,9 +12,9 @@ from p2pledger import core
 from p2pledger.engine.application import TrialRefusal
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.parameters_in_force import spec_in_force
-from p2pledger.engine.ledger.rule import BlockContext, truncate_rule_name
 from p2pledger.market.execution.transition import try_transaction
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.rule import BlockContext, truncate_rule_name
 from p2pledger.primitives.chain.transactions import decode_scanned
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.market.applications import CallApplication

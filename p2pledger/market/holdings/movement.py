@@ -30,8 +30,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Cause", "Guard", "MovedInBulk", "Movement", "Note", "Purpose", "SupplyGuard", "moved_in_bulk"]

@@ -11,9 +11,9 @@ from itertools import islice
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, RowT
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.holdings.due import DueKind, is_scheduled, next_due_ms, schedule, unschedule
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
 
 CURE_MS: Final = 3_600_000

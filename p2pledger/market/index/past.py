@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import ValidatorSetProof
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.rules_in_force import rules_version_after
 from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.errors import StorageFailed
@@ -41,6 +41,7 @@ from p2pledger.market.overview.identifiers import arguments_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.days import calendar_of, close_of
 from p2pledger.market.reading.readers import NotEntitled, Reader
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode_trusted
@@ -358,3 +359,6 @@ class Past:
                 if len(lines) == _MAX_LINES:
                     break
         return lines
+
+
+add_released_names(__name__)

@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.programs.host import SYSTEM_STATE, ZERO
 from p2pledger.market.features.programs.rows import File, FileRow, file_key
 from p2pledger.market.features.programs.running import Inputs, environment_of
@@ -18,6 +17,7 @@ from p2pledger.market.features.programs.trials import MAX_FIRST_STEP, PageFull, 
 from p2pledger.market.history.program_streams import PROGRAM_STREAMS, program_stream
 from p2pledger.market.index.reader import MOST_IN_BLOCK, IndexReader
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.programs import address_of

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Party, Table
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.conditions.parties import Owner, signer_of
@@ -15,6 +14,7 @@ from p2pledger.market.reading.access import PAGE, Reading, operations_of, option
 from p2pledger.market.reading.readers import is_closed, keepers_of, wants_closed
 from p2pledger.market.reading.redaction import Redacted
 from p2pledger.market.reading.similar_names import candidate_parties
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, asset_text, nearest_name

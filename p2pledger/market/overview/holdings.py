@@ -11,8 +11,6 @@ from collections.abc import Iterator
 from itertools import chain, count
 from typing import Final
 
-from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY, register_of
 from p2pledger.market.catalogue import encumbrancer_of
 from p2pledger.market.conditions.custody import (
@@ -27,10 +25,12 @@ from p2pledger.market.conditions.instruments import is_mirror
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.conditions.parties import holder_of, sub_accounts_of
 from p2pledger.market.features.parties.indexes import SHARES
+from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.market.reading.frozen import frozen_amount, frozen_share
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.pages import BeneficiariesPage, InvestorPage, PositionsPage
 from p2pledger.primitives.responses.views import (

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.market.reading.shortfalls import short_line
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of

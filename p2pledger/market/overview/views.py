@@ -10,9 +10,9 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.parameters_in_force import spec_in_force
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View
 from p2pledger.market.features.retention.views import explained
@@ -33,6 +33,7 @@ from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.guests import GUEST_VIEWS, INVITED_VIEWS
 from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
 from p2pledger.primitives.responses.amendments import MAX_OPERATION_BYTES
@@ -144,3 +145,6 @@ def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
     fields = Fields(arguments, what=f"view {name}", count=count)
     state = budget.Budgeted(read.version, name, budget.MAX_ROWS)
     return respond(Reading(state, read.block, read.reader, read.scope), fields)
+
+
+add_released_names(__name__)

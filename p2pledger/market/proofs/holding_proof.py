@@ -29,9 +29,10 @@ from typing import Final
 
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.finality import MAX_FINALITY_BYTES, Finality, TrustedGenesis, check_finality
-from p2pledger.engine.ledger.tables import Account, AccountFlag, Asset, AssetFlag, Holding, Table, holding_key
+from p2pledger.engine.ledger.tables import Account, Asset, Holding, Table, holding_key
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.parties import Owner
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault

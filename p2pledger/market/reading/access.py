@@ -8,10 +8,10 @@ from heapq import merge
 from itertools import groupby
 from typing import Any, Final, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.custody import is_supervisor
 from p2pledger.market.conditions.parties import (
@@ -26,6 +26,7 @@ from p2pledger.market.holdings.due import DueItem, DueKind, Parked, Postponed
 from p2pledger.market.reading.indexes import COMPLETE, Index, all_parts, listed_parts, progress_of
 from p2pledger.market.reading.labels import Labeller
 from p2pledger.market.reading.readers import Reader
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
@@ -251,3 +252,6 @@ def optional(fields: Fields, name: str, width: int = 32) -> bytes:
     if value and len(value) != width:
         raise PeerFault(f"{name} has {len(value)} bytes, but must have {width} or be empty", code="malformed")
     return value
+
+
+add_released_names(__name__)

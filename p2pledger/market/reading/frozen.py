@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from p2pledger.engine.ledger.rule import require_account, require_asset
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import require_account, require_asset
 
 
 def frozen_amount(read: Reading, asset: bytes, account: bytes) -> int:

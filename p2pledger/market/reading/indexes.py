@@ -33,8 +33,8 @@ from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 

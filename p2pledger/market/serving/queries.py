@@ -11,7 +11,6 @@ from p2pledger.engine.application import FinalState, NoAnswer, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Party, Table, TableRow, asset_of
 from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
 from p2pledger.market.conditions.calendars import CalendarRow
@@ -24,11 +23,13 @@ from p2pledger.market.features.applications.views import QUERY_VIEW
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow
+from p2pledger.market.holdings import queries as holding_queries
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
 from p2pledger.market.reading.guests import INVITED_QUERIES
 from p2pledger.market.reading.readers import Reader, is_private_row
+from p2pledger.market.rule import BlockContext
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -193,9 +194,13 @@ def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
 
 def _holdings(state: State, fields: Fields, reader: Reader) -> answers.HoldingsAnswer:
     account = fields.binary("account", 32)
-    if ledger.account_of(state.final_version, account) is None:
+    if holding_queries.account_of(state.final_version, account) is None:
         raise NoAnswer("unknown_account", f"there is no account {account.hex()}")
-    found = [line for line in ledger.holdings_of(state.final_version, account) if reader.may_read(account, line.asset)]
+    found = [
+        line
+        for line in holding_queries.holdings_of(state.final_version, account)
+        if reader.may_read(account, line.asset)
+    ]
     if not found:
         reader.require("the holdings of", [account])
     lines = [answers.HoldingLine(line.asset, line.holding.free, line.holding.locked) for line in found]
@@ -207,7 +212,7 @@ def _holders(state: State, fields: Fields, reader: Reader) -> answers.HoldersAns
     limit = fields.integer("limit", most=_PAGE)
     if not reader.may_read_asset(asset):
         raise reader.refusal(f"who holds {asset_text(asset)}")
-    found = ledger.holders_of(state.final_version, asset, after=after, limit=limit)
+    found = holding_queries.holders_of(state.final_version, asset, after=after, limit=limit)
     lines = [answers.HolderLine(line.account, line.holding.free, line.holding.locked) for line in found]
     return answers.HoldersAnswer(state.final_height, tuple(lines))
 
@@ -225,7 +230,10 @@ def _assets(state: State, fields: Fields, reader: Reader) -> answers.AssetsAnswe
 def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
     account = fields.binary("account", 32)
     signer = signer_of(Books(state.final_version), account) if reader.may_read(account) else account
-    row, party = ledger.account_of(state.final_version, signer), ledger.party_of(state.final_version, account)
+    row, party = (
+        holding_queries.account_of(state.final_version, signer),
+        holding_queries.party_of(state.final_version, account),
+    )
     if row is None:
         if sees_marker(Books(state.final_version), reader, account):
             return answers.PartyAnswer(state.final_height, "", (), SUSPENDED_POLICY.values())
@@ -472,7 +480,7 @@ def _supply(height: int, version: Readable, root: bytes, reader: Reader) -> answ
         )
     )
     lines = []
-    for asset, row in ledger.assets(version):
+    for asset, row in holding_queries.assets(version):
         free, locked = held.get(asset, (0, 0))
         lines.append(answers.SupplyLine(asset, row.issued, row.redeemed, free, locked, locks.get(asset, (0, 0))[0]))
     findings = tuple(

@@ -19,7 +19,7 @@ struct p2l_call {
 /* Reads the fields after the operation's code. */
 int p2l_call_read(struct p2l_reader *reader, struct p2l_call *call);
 
-/* GasBudget.admit in ledger/gas.py, without its effect. */
+/* GasBudget.admit in market/gas.py, without its effect. */
 int p2l_call_fits(const struct p2l_calls *calls, uint64_t gas);
 
 /* Runs a call that fits, writes its row of REPLAY, charges its gas and records it. After 0 it is for Python: `calls` is

@@ -8,7 +8,6 @@ from decimal import Decimal
 from itertools import chain
 from typing import Final
 
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fees import visible_legs
@@ -16,6 +15,7 @@ from p2pledger.market.features.settlement.rows import IsoReason, require_instruc
 from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import require_asset
 from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline, is_failing

@@ -16,7 +16,6 @@ from functools import cache, lru_cache, partial
 from typing import Any, Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.parties import customer_of, holder_of, sub_accounts_of
 from p2pledger.market.features.offerings.rows import OfferingRow
 from p2pledger.market.features.offers.rules import OfferRow
@@ -34,6 +33,7 @@ from p2pledger.market.index.executions import may_read_trade, trades_at
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Reader
+from p2pledger.market.rule import require_asset
 from p2pledger.oversight.reports.blocks import block_at
 from p2pledger.oversight.reports.instructions import Change, Found, Instructions
 from p2pledger.oversight.reports.names import party_text

@@ -12,11 +12,11 @@ from functools import cache, lru_cache, partial
 from types import MappingProxyType
 from typing import Final
 
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.instruments import instrument_of
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import require_asset
 from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import find_party, party_text
 from p2pledger.oversight.reports.trades import Trade

@@ -21,7 +21,6 @@ from typing import Self
 
 from p2pledger import core
 from p2pledger.engine.directory.applications import Applications, allow_applications
-from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
@@ -34,6 +33,7 @@ from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.mempool import CheckedTransactions, Mempool, check_transactions
 from p2pledger.engine.node.proposals import find_batches_fault, is_proposer_admitted
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.holdings import queries
 from p2pledger.oversight.verification.headers import check_header
 from p2pledger.oversight.verification.walk import genesis_step
 from p2pledger.primitives.chain.activation import RULES_VERSIONS

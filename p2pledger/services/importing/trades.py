@@ -13,8 +13,8 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.api.client import Outcome
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, expiry_ms, settlement_day
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput

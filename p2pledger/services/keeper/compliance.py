@@ -18,7 +18,6 @@ import trio
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.confidential.reading import fetch_whole_table
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.market.conditions import claims, permissions
 from p2pledger.market.conditions.held import holds_on
@@ -27,6 +26,7 @@ from p2pledger.market.conditions.orders import OrderRow, name_of
 from p2pledger.market.conditions.parties import holder_of, party_of
 from p2pledger.market.conditions.pools import keeper_of
 from p2pledger.market.conditions.programs import require_no_program
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.market.confidential import pooled_asset

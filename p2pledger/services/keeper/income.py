@@ -38,9 +38,9 @@ from p2pledger.client.api.client import TimedOut
 from p2pledger.client.confidential import group
 from p2pledger.client.confidential.notes import NoteContents
 from p2pledger.client.confidential.wallet import Wallet, change_ticket
-from p2pledger.engine.ledger.rule import Refused, require_asset
 from p2pledger.market.conditions.concerns import account_flags, is_concerned
 from p2pledger.market.features.confidential.openings import OVERDUE_MS
+from p2pledger.market.rule import Refused, require_asset
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Operation, Transfer

@@ -39,8 +39,8 @@ from p2pledger.client.confidential.reading import pool_of
 from p2pledger.client.confidential.wallet import signing_keys
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.market.features.confidential.verification import verify_legs
+from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction, Transfer
 from p2pledger.primitives.errors import P2PLedgerError

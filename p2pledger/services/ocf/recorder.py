@@ -11,9 +11,9 @@ from fractions import Fraction
 from math import ceil, floor
 from typing import Final
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.certificates import class_of, serial_of
 from p2pledger.market.features.cap_table.history import MAX_SERIAL
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.cap_table import (

@@ -12,12 +12,12 @@ from p2pledger.client.api.cap_table import ViewSource, fetch_cap_table, fetch_jo
 from p2pledger.client.api.queries import Viewed
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.certificates import Journal
 from p2pledger.market.features.cap_table.feature import CAP_TABLE
 from p2pledger.market.features.cap_table.history import apply_event
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.cap_table_events import Event, decode_event

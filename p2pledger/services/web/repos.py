@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, Final
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.repo.cover import Prices, net_debt, pledges_of, shortfall
 from p2pledger.market.features.repo.reports import agreements_of
 from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow, repos_under, require_agreement
 from p2pledger.market.features.repo.views import agreement_line, repo_line
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.repos import AgreementLine, RepoLine

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.parameters_in_force import vote_refusal_reason
+from p2pledger.market.conditions.parameter_changes import vote_refusal_reason
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.reading.guests import may_have_guests
 from p2pledger.market.reading.readers import is_closed

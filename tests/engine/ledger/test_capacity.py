@@ -11,7 +11,6 @@ from p2pledger import _reference, core
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_by_name, parameters_in_force
 from p2pledger.engine.ledger.queries import parameters_of
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.validators.elastic import (
     PERIOD_MS,
@@ -22,6 +21,7 @@ from p2pledger.market.features.validators.elastic import (
     decide,
     weighted_median,
 )
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Money
 from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer

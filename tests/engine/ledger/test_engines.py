@@ -12,9 +12,9 @@ import pytest
 
 from p2pledger.engine.ledger.elections.dpos import Schedule
 from p2pledger.engine.ledger.queries import check_native_supply
-from p2pledger.engine.ledger.securities import securities_root
 from p2pledger.lab.sim.checkers.books import Books
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.securities import securities_root
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.chain.transactions import Operation

@@ -4,18 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.queries import (
-    account_of,
-    accounts_named,
-    parameters_of,
-    party_of,
-    registers,
-    validators_of,
-)
+from p2pledger.engine.ledger.queries import parameters_of, validators_of
 from p2pledger.engine.ledger.tables import Account, Party, Register, Table
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.holdings.queries import account_of, accounts_named, party_of, registers
 from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.genesis import Register as GenesisRegister
 from p2pledger.primitives.codec import encode

@@ -3,9 +3,10 @@
 import pytest
 
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.queries import HoldingLine, LockLine
 from p2pledger.engine.ledger.tables import Holding, Lock, Table, holding_key, lock_key, parameter_key
 from p2pledger.market.features.accounts.conservation import Finding, check_conservation
+from p2pledger.market.holdings import queries as holding_queries
+from p2pledger.market.holdings.queries import HoldingLine, LockLine
 from p2pledger.market.reading.budget import Budgeted
 from p2pledger.primitives.chain.transactions import Issue, Open, SignedTransaction, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockOperation
@@ -38,37 +39,37 @@ def market() -> Market:
 @pytest.mark.parametrize("empty", [0, 20, 2_000])
 def test_empty_accounts_among_many_cost_no_rows(market: Market, empty: int) -> None:
     accounts = [BOB, *sorted([ALICE, CAROL, *(account(f"empty {number}") for number in range(empty))])]
-    expected = [line for each in accounts for line in queries.holdings_of(market.version, each)]
+    expected = [line for each in accounts for line in holding_queries.holdings_of(market.version, each)]
     assert {ALICE, BOB} <= {line.account for line in expected}
-    assert list(queries.holdings_of_all(Budgeted(market.version, "positions", 40), accounts)) == expected
-    assert list(queries.holdings_of_all(market.version, [])) == []
+    assert list(holding_queries.holdings_of_all(Budgeted(market.version, "positions", 40), accounts)) == expected
+    assert list(holding_queries.holdings_of_all(market.version, [])) == []
 
 
 def test_the_statement_of_an_account_lists_all_it_holds(market: Market) -> None:
-    assert list(queries.holdings_of(market.version, ALICE)) == [
+    assert list(holding_queries.holdings_of(market.version, ALICE)) == [
         HoldingLine(CASH, ALICE, Holding(50_000)),
         HoldingLine(BOND, ALICE, Holding(958, 42)),
     ]
-    assert list(queries.holdings_of(market.version, STRANGER)) == []
-    assert queries.holding_of(market.version, BOND, ALICE) == Holding(958, 42)
-    assert queries.holding_of(market.version, UNKNOWN_ASSET, ALICE) == Holding()
+    assert list(holding_queries.holdings_of(market.version, STRANGER)) == []
+    assert holding_queries.holding_of(market.version, BOND, ALICE) == Holding(958, 42)
+    assert holding_queries.holding_of(market.version, UNKNOWN_ASSET, ALICE) == Holding()
 
 
 def test_the_holders_of_an_asset_come_page_by_page(market: Market) -> None:
-    everybody = queries.holders_of(market.version, BOND)
+    everybody = holding_queries.holders_of(market.version, BOND)
     assert {line.account: line.holding.total for line in everybody} == dict.fromkeys(
         (ALICE, BOB, account("fund")), 1_000
     )
     assert [line.account for line in everybody] == sorted(line.account for line in everybody)
-    first = queries.holders_of(market.version, BOND, limit=1)
-    rest = queries.holders_of(market.version, BOND, after=first[0].account)
+    first = holding_queries.holders_of(market.version, BOND, limit=1)
+    rest = holding_queries.holders_of(market.version, BOND, after=first[0].account)
     assert first + rest == everybody
-    assert queries.holders_of(market.version, BOND, after=everybody[-1].account) == []
-    assert queries.holders_of(market.version, UNKNOWN_ASSET) == []
+    assert holding_queries.holders_of(market.version, BOND, after=everybody[-1].account) == []
+    assert holding_queries.holders_of(market.version, UNKNOWN_ASSET) == []
 
 
 def test_locks_are_listed_by_controller(market: Market) -> None:
-    lines = list(queries.locks_of(market.version, BOND, ALICE))
+    lines = list(holding_queries.locks_of(market.version, BOND, ALICE))
     assert sorted(lines, key=lambda line: line.amount) == [
         LockLine(BOND, ALICE, CAROL, 12),
         LockLine(BOND, ALICE, BOB, 30),
@@ -77,12 +78,12 @@ def test_locks_are_listed_by_controller(market: Market) -> None:
 
 
 def test_assets_and_accounts(market: Market) -> None:
-    assert [asset for asset, _ in queries.assets(market.version)] == sorted((BOND, BOND_ACROSS, CASH))
-    assert queries.asset_row(market.version, UNKNOWN_ASSET) is None
-    assert queries.account_of(market.version, STRANGER) is None
-    assert queries.party_of(market.version, STRANGER) is None
-    assert queries.accounts_named(market.version, "nobody") == ()
-    names = [party.name for _, party in queries.parties(market.version)]
+    assert [asset for asset, _ in holding_queries.assets(market.version)] == sorted((BOND, BOND_ACROSS, CASH))
+    assert holding_queries.asset_row(market.version, UNKNOWN_ASSET) is None
+    assert holding_queries.account_of(market.version, STRANGER) is None
+    assert holding_queries.party_of(market.version, STRANGER) is None
+    assert holding_queries.accounts_named(market.version, "nobody") == ()
+    names = [party.name for _, party in holding_queries.parties(market.version)]
     assert sorted(names) == sorted(("csdc", "ccdc", "bank", "issuer", "alice", "bob", "carol", "dave", "fund"))
 
 
@@ -90,8 +91,8 @@ def test_an_opened_account_has_no_party(market: Market) -> None:
     policy = Policy.of(key("dave").public_key)
     market.block(signed(Open(ALICE, bytes(16), policy), "alice"))
     opened = opened_account_id(ALICE, bytes(16), policy.values())
-    assert queries.account_of(market.version, opened) is not None
-    assert queries.party_of(market.version, opened) is None
+    assert holding_queries.account_of(market.version, opened) is not None
+    assert holding_queries.party_of(market.version, opened) is None
 
 
 def test_transaction_outcome_lookup(market: Market) -> None:
@@ -111,7 +112,7 @@ def test_long_tables_are_read_to_their_end(market: Market) -> None:
         branch.put(Table.HOLDINGS, holding_key(BOND_ACROSS, number.to_bytes(32, "big")), Holding(1).encode())
     version = branch.commit()
     assert len(list(queries.rows(version, Table.HOLDINGS, BOND_ACROSS))) == 2_000
-    assert len(queries.holders_of(version, BOND_ACROSS)) == 1_000
+    assert len(holding_queries.holders_of(version, BOND_ACROSS)) == 1_000
 
 
 def test_a_missing_parameter_is_a_broken_state(market: Market) -> None:

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.rules_in_force import activations, next_activation, rules_version_after
-from p2pledger.engine.ledger.securities import securities_root
 from p2pledger.market.execution.transition import simulate
+from p2pledger.market.securities import securities_root
 from p2pledger.primitives.chain.activation import FIRST_RULES, ActivateRules
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
 from tests.market.small_market import key

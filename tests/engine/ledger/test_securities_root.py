@@ -6,8 +6,8 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.securities import SECURITIES_TABLES, securities_root
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, Table
+from p2pledger.market.securities import SECURITIES_TABLES, securities_root
 from p2pledger.primitives.chain.transactions import Transfer
 from tests.core.builders import naive_table_root
 from tests.market.small_market import BOND, account, founded, signed

@@ -8,13 +8,13 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.queries import holding_of
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market import agenda
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.queries import holding_of
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import Parameters

@@ -20,7 +20,6 @@ from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.engine.directory.restore_detection import mark_original, require_newest_votes
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import check_finality
-from p2pledger.engine.ledger.queries import holding_of
 from p2pledger.engine.network.effects import (
     OBSERVER,
     Compute,
@@ -44,6 +43,7 @@ from p2pledger.engine.server.snapshots import load_newest_snapshot
 from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold, release_hold
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.holdings.queries import holding_of
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.oversight.verification.finality import export_finality
 from p2pledger.oversight.verification.stores import Audit, audit_store

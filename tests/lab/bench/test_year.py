@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.year.books import OwnBooks
@@ -15,6 +14,7 @@ from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.bench.year.run import measure_year
 from p2pledger.lab.bench.year.validator import Validator
 from p2pledger.market.overview.views import VIEWS
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.errors import InvalidInput
 from tests.lab.bench.silent import Silent
 

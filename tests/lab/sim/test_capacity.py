@@ -14,7 +14,6 @@ from itertools import pairwise
 import pytest
 
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.network.effects import Compute, Effect, Event
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node import attester, intake, proposals
@@ -27,6 +26,7 @@ from p2pledger.lab.sim.market import CASH, Market, Order
 from p2pledger.lab.sim.world import Machine, World
 from p2pledger.market.features.validators.elastic import PERIOD_MS
 from p2pledger.market.overview.views import view
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.capacity import MAX_LATENCY_MS, AttestLatency, Capacity

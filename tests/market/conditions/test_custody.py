@@ -4,7 +4,6 @@ from dataclasses import dataclass
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.custody import (
     LOOK_THROUGH,
     Beneficiary,
@@ -17,6 +16,7 @@ from p2pledger.market.conditions.custody import (
     look_through,
     misallocations,
 )
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason

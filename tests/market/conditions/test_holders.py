@@ -8,8 +8,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.holders import (
     HolderSum,
     holder_count,
@@ -22,8 +20,10 @@ from p2pledger.market.conditions.holders import (
 )
 from p2pledger.market.features.instruments import holder_rules
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import (
     Accredit,

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus, orders_over
 from p2pledger.market.conditions.powers import TABLE, Outcome, missing_cells, render
 from p2pledger.market.holdings.buckets import FACTS
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offers import TakeOffer

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.engine.ledger.rule import MAX_RULE_BYTES
 from p2pledger.market.conditions.rulebook import ARTICLES, BOOK, Article, article_of, name_of
+from p2pledger.market.rule import MAX_RULE_BYTES
 from p2pledger.primitives.chain.transactions import OPERATIONS
 
 

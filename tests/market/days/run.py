@@ -5,9 +5,9 @@ from collections import Counter
 from functools import lru_cache
 from typing import NamedTuple
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.versions import Gate
 from tests.market.days.clerks import Clerk

@@ -7,17 +7,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import validators_in_force
-from p2pledger.engine.ledger.tables import (
-    Account,
-    Asset,
-    AssetFlag,
-    Holding,
-    Party,
-    ReplayRow,
-    Table,
-    replay_key,
-    validators_key,
-)
+from p2pledger.engine.ledger.tables import Account, Asset, Holding, Party, ReplayRow, Table, replay_key, validators_key
 from p2pledger.market.conditions import held, permissions
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.holders import Counting, HolderSum, Merging, holder_count, sum_of
@@ -30,6 +20,7 @@ from p2pledger.market.features.netting.cycles import Phase
 from p2pledger.market.features.orders import limits, shares
 from p2pledger.market.features.parties import permissions as permission_rules
 from p2pledger.market.features.parties import registration
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction

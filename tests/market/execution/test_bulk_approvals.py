@@ -10,11 +10,12 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.engine.ledger.tables import Account, AccountFlag, Asset, AssetFlag, Native
+from p2pledger.engine.ledger.tables import Account, Asset, Native
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.history.by_account import history_of
 from p2pledger.market.holdings.due import DueKind, unschedule
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.transactions import Lock, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.market.approvals import MAX_STEPS, DecideApproval, ExecuteApproved, to_bitmap

@@ -11,14 +11,14 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.gas import MIN_BLOCK_GAS, GasBudget
-from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag, Table
+from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.execution import transition
 from p2pledger.market.features.programs.rows import File, ProgramRow, Slot, file_key
 from p2pledger.market.features.programs.rules import CallProgramRule
+from p2pledger.market.gas import MIN_BLOCK_GAS, GasBudget
 from p2pledger.market.history.report import movements
-from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, set_account_flag, set_asset_flag
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.codec import encode

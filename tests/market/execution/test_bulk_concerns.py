@@ -5,11 +5,12 @@ from collections import Counter
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.tables import AccountFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.debts import Collection, collection_id
 from p2pledger.market.conditions.orders import Attachment, OrderOver, over_key
 from p2pledger.market.features.netting.cycles import Phase
 from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.offers import TakeOffer

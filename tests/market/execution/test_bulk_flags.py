@@ -7,9 +7,8 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.features.netting.cycles import Phase
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
 from p2pledger.primitives.market.offers import TakeOffer

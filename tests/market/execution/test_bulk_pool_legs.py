@@ -8,8 +8,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.tables import Account, AccountFlag
+from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.features.exchange.order_rules import MAX_MATCHES
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.confidential import pool_account

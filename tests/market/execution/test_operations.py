@@ -14,11 +14,12 @@ from types import ModuleType
 
 import pytest
 
-from p2pledger.engine.ledger.queries import account_of, asset_row, holding_of, rows
-from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Account, Asset, Holding, Lock, Table, holding_key, lock_key
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.holdings.queries import account_of, asset_row, holding_of
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import (
     Define,

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.queries import account_of, check_native_supply, native_balance
+from p2pledger.engine.ledger.queries import check_native_supply, native_balance
 from p2pledger.engine.ledger.tables import Account, Issued, Table, engine_key
 from p2pledger.market.execution.transition import reward_at
+from p2pledger.market.holdings.queries import account_of
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import U64_MAX

@@ -12,13 +12,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.engine.ledger.queries import holding_of, read_replay_row, rows
+from p2pledger.engine.ledger.queries import read_replay_row, rows
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Account, Asset, Holding, Native, ReplayRow, Table, holding_key
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python, simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.holdings.queries import holding_of
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import (
     Define,
     Issue,

@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.contracts import execution, margin
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus
 from p2pledger.market.features.corporate_actions import bonds
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.reasons import Reason

@@ -5,10 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.features.offerings.invitations import MAX_INVITATIONS
 from p2pledger.market.features.offers import reports as offers
-from p2pledger.market.holdings.flags import set_account_flag
+from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.terms import terms_text

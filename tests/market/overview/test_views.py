@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.overview.views import VIEWS, NoView, view
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Lock, Transfer
 from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.errors import PeerFault

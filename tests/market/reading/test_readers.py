@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.settlement.rows import InstructionRow
@@ -21,6 +20,7 @@ from p2pledger.market.reading.readers import (
     Tells,
     is_closed,
 )
+from p2pledger.market.rule import BlockContext
 from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import Value, encode

@@ -10,7 +10,7 @@ from hashlib import sha256
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import KEY_WIDTHS, AssetFlag, Table, ValidatorsRow, validators_key
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table, ValidatorsRow, validators_key
 from p2pledger.market.conditions.cross_ledger import (
     Checkpoint,
     CrossTradeRow,
@@ -23,6 +23,7 @@ from p2pledger.market.conditions.cross_ledger import (
 from p2pledger.market.features.cross_ledger.packing import pack_votes
 from p2pledger.market.features.governance.ledger_links import link_ledger
 from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market import cross_ledger as operations

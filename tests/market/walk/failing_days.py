@@ -13,12 +13,12 @@ from dataclasses import replace
 from random import Random
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, participants_of
 from p2pledger.market.history.report import changed_rows
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.contracts import PublishValue

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import actions_of, payable, require_action
 from p2pledger.market.conditions.debts import collection_id
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
 from p2pledger.market.holdings.due import DueItem
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import SetHolderRules

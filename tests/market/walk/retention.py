@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.certificates import CertificateRow
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim
@@ -47,6 +46,7 @@ from p2pledger.market.features.settlement.rows import AffirmationRow, Instructio
 from p2pledger.market.features.validators.staking import WithdrawnStake
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.overview import views
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.changes import SetParameter

@@ -22,7 +22,6 @@ from typing import Any, Final, Protocol, TypeVar
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.rules_in_force import RulesRow
 from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.engine.ledger.tables import Lock as LockRow
@@ -40,6 +39,7 @@ from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.payments.rules import Payment, PaymentStatus
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, participants_of
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency

@@ -34,8 +34,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import stored_table
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
@@ -54,10 +53,12 @@ from p2pledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.market.history.report import ChangedRow, changed_rows
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.market.holdings.due import DueItem, DueKind
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.overview.tasks import tasks
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES

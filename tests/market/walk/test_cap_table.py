@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market.cap_table import (
     CAP_TABLE_OPERATIONS,
     AddRecord,

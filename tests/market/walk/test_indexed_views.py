@@ -5,7 +5,6 @@ from collections import Counter
 import pytest
 
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import FEATURES
@@ -15,6 +14,7 @@ from p2pledger.market.overview.identifiers import KINDS
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.indexes import SUBJECT_BYTES, by_generation, stored_entries
+from p2pledger.market.rule import BlockContext
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.responses.views import pack
 from tests.market.features.indexes.unindexed import without_indexes

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.engine.ledger.gas import GasBudget
 from p2pledger.market.features.programs.rows import Waiting
+from p2pledger.market.gas import GasBudget
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Transfer
 from tests.market.market_world import CASH, account

@@ -6,13 +6,13 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from p2pledger.client.access.consortium import validator_names
-from p2pledger.engine.ledger.parameters_in_force import vote_refusal_reason
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.application_workload import unit_of
 from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import Row
 from p2pledger.lab.bench.tune.settings import Point
+from p2pledger.market.conditions.parameter_changes import vote_refusal_reason
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
 

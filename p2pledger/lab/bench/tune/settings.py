@@ -6,9 +6,9 @@ from dataclasses import dataclass, field, replace
 from math import ceil
 from typing import Final, NamedTuple
 
-from p2pledger.engine.ledger.parameters_in_force import vote_refusal_reason
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.significance import MIN_RUNS
+from p2pledger.market.conditions.parameter_changes import vote_refusal_reason
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS, Parameters
 from p2pledger.primitives.errors import InvalidInput
 

@@ -25,7 +25,6 @@ from p2pledger.engine.ledger import state_size
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.engine.node.effects import Compute, Halt, Log, Persist, ReportAdmission
@@ -39,6 +38,7 @@ from p2pledger.lab.bench.year.timing import Timed
 from p2pledger.lab.bench.year.views import Question, time_views
 from p2pledger.lab.bench.year.worker import memory_bytes
 from p2pledger.market.holdings.movement import MovedInBulk
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.chain.transactions import SignedTransaction

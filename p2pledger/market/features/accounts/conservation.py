@@ -7,7 +7,7 @@ from heapq import merge
 from itertools import groupby
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.queries import assets, rows
+from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import (
     NOBODY,
     Flow,
@@ -20,6 +20,7 @@ from p2pledger.engine.ledger.tables import (
 from p2pledger.market.conditions.custody import misallocations
 from p2pledger.market.conditions.holders import miscounts
 from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.market.holdings.queries import assets
 from p2pledger.primitives.deferred import dataclass
 
 

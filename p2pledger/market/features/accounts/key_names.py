@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.key_names import KeyName, find_name_fault, fold_name
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.deferred import dataclass

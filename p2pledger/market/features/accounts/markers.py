@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.reading.readers import Reader
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.opening_holdings import find_opening_issue

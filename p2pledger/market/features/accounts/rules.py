@@ -11,14 +11,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    Rule,
-    require_account,
-    require_amount,
-    require_asset,
-)
 from p2pledger.engine.ledger.tables import Account, Asset, FinalityRow, register_of
 from p2pledger.market.conditions import money, permissions
 from p2pledger.market.conditions.instruments import inherit_units
@@ -29,6 +21,14 @@ from p2pledger.market.features.accounts.markers import MarkerRow, make_marker
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    Rule,
+    require_account,
+    require_amount,
+    require_asset,
+)
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

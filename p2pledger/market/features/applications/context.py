@@ -13,7 +13,6 @@ from hashlib import sha256
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.containment import has_local_cause
@@ -28,6 +27,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Method, Reject
 from p2pledger.primitives.applications.isolation import ledger_entry
 from p2pledger.primitives.applications.parameters import check_arguments

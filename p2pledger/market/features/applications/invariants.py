@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from traceback import format_exception
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.applications.context import Meter, create_context, last_event
 from p2pledger.market.features.applications.rows import ApplicationEvent, ScheduledCall
 from p2pledger.market.features.applications.running import code_in_force
 from p2pledger.market.holdings.due import Due, Parked, Postponed
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.interface import run_method
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.applications import KEPT_EVENTS

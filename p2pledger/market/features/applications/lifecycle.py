@@ -10,8 +10,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import Account, AccountFlag
+from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow, require_application
 from p2pledger.market.features.applications.context import Meter, add_event
 from p2pledger.market.features.applications.rows import ApplicationVersion, ScheduledCall
@@ -23,6 +22,8 @@ from p2pledger.market.features.applications.running import (
     code_in_force,
     run,
 )
+from p2pledger.market.holdings.flags import AccountFlag
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.code import find_code
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.chain.genesis import Genesis

@@ -7,7 +7,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import party_of
@@ -15,6 +14,7 @@ from p2pledger.market.features.applications.context import Meter, move_payment
 from p2pledger.market.features.applications.rows import CallResultRow, KeyedResultRow
 from p2pledger.market.features.applications.running import CALL_STEPS, bind_call, code_in_force, run
 from p2pledger.market.features.idempotency.rules import lifetime_ms
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_RESULT_BYTES, CallApplication
 from p2pledger.primitives.names import account_of_key

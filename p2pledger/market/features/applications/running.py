@@ -17,9 +17,9 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import Fault
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.applications import require_application
 from p2pledger.market.features.applications.context import Meter, create_context, encode_within, unaccepted_payments
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.code import MODULE_PREFIX, ApplicationCode, find_code
 from p2pledger.primitives.applications.interface import Method, Reject, run_method
 from p2pledger.primitives.applications.isolation import StackUnavailable

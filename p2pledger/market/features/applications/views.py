@@ -9,7 +9,6 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
 from p2pledger.market.features.applications.context import Meter, last_event
 from p2pledger.market.features.applications.rows import (
@@ -24,6 +23,7 @@ from p2pledger.market.features.applications.running import QUERY_STEPS, MethodFa
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.applications.code import ApplicationCode
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import NodeStopped

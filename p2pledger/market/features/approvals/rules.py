@@ -19,7 +19,6 @@ from struct import Struct
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import Change, converting_assets, register_closed
@@ -27,6 +26,7 @@ from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN, decode_dr
 from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.reading.asset_indexes import ANY_ASSET
+from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import (
     SignedTransaction,

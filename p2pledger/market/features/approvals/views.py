@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from p2pledger.engine.ledger.rule import require_account
 from p2pledger.market.features.accounts.key_names import key_names_of
 from p2pledger.market.features.approvals.rules import AccountApproval, ApprovalRow, ApprovalStep
 from p2pledger.market.features.drafts.views import NOTICE_MS
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.market.rule import require_account
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
 from p2pledger.primitives.responses.views import TaskLine

@@ -18,7 +18,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -52,6 +51,7 @@ from p2pledger.market.features.ballots.rows import (
 )
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.stop import is_hit, resumed_ms
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -7,7 +7,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
@@ -39,6 +38,7 @@ from p2pledger.market.features.ballots.rows import (
     tallies_of,
     tally_key,
 )
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBallot, WithdrawVote
 from p2pledger.primitives.market.lookalikes import is_valid_name

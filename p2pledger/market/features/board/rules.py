@@ -19,7 +19,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import party_of, same_party
@@ -33,6 +32,7 @@ from p2pledger.market.conditions.postings import (
     posting_of,
 )
 from p2pledger.market.features.offers.rules import TakeOfferRule, end_offer, place_offer, require_offer
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.board import (
     MAX_DEALERS,

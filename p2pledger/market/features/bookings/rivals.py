@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.bookings.deals import Deal, deals_in, subject_of
 from p2pledger.market.features.bookings.rules import (
     MAX_COMPARED,
@@ -26,6 +25,7 @@ from p2pledger.market.features.settlement.matching.match_index import waiting_be
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.instructions import Cancel, Settle
 from p2pledger.primitives.market.repos import OpenRepo, agreement_id

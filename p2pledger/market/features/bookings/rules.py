@@ -14,7 +14,6 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of
@@ -38,6 +37,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from functools import cache, partial
 from itertools import islice
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.bookings.deals import Deal, deals_in
 from p2pledger.market.features.bookings.rivals import MAX_SCANNED, Rivals
@@ -18,6 +17,7 @@ from p2pledger.market.features.settlement.matching.match_index import similar_co
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, distance
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.terms import units_text
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

@@ -9,8 +9,7 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
-from p2pledger.engine.ledger.tables import AssetFlag, Holding, PartRow, Table
+from p2pledger.engine.ledger.tables import Holding, PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import (
     ClassRow,
@@ -25,7 +24,8 @@ from p2pledger.market.conditions.certificates import (
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.pools import require_unpooled
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
+from p2pledger.market.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import MAX_CLASSES, MAX_POOLS, SetOptionPool, SetShareClass

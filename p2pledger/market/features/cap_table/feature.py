@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.certificates import (
     CertificateRow,
     ClassRow,
@@ -23,6 +22,7 @@ from p2pledger.market.features.cap_table.invariants import check_cap_tables
 from p2pledger.market.features.cap_table.reorganisation import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.schema.fields import Account, Blob, Day, Number, Text
 

@@ -10,15 +10,7 @@ from collections.abc import Iterator
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    require_account,
-    require_amount,
-    require_asset,
-    require_no_overflow,
-)
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import (
     EntryRow,
@@ -44,9 +36,18 @@ from p2pledger.market.features.corporate_actions.reorganisation_rules import inv
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, pauses_since
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.holdings.stop import is_hit
 from p2pledger.market.move import move
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    require_account,
+    require_amount,
+    require_asset,
+    require_no_overflow,
+)
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass

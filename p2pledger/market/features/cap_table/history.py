@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from typing import Final, assert_never
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import Journal, apply_certificates, class_of, make_room, serial_of
 from p2pledger.market.conditions.instruments import circulating
@@ -20,6 +19,7 @@ from p2pledger.market.features.cap_table import classes, grants, leavers, record
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace

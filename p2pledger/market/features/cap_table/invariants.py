@@ -6,12 +6,13 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
+from p2pledger.engine.ledger.tables import Asset, Holding
 from p2pledger.market.conditions.certificates import CertificateRow, ClassRow, GrantOfClass, HolderRow
 from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.features.cap_table.classes import PoolRow
 from p2pledger.market.features.cap_table.grants import GrantOfHolder, look_ups
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.names import asset_text
 
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.certificates import Journal
 from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.features.cap_table.classes import journal_for
 from p2pledger.market.features.cap_table.grants import GrantOfHolder, apply_cancellation, look_ups, open_grant
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import (
     CancelOptions,

@@ -15,13 +15,13 @@ from fractions import Fraction
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import CertificateRow, CompanyRow, Journal, certificate_key, label_id
 from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.features.cap_table.grants import IMPORT_DAYS, after_vesting, checked_path, with_conditions
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import (

@@ -22,7 +22,6 @@ from math import ceil
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.market.conditions.certificates import (
     ClassRow,
     GrantOfClass,
@@ -47,6 +46,7 @@ from p2pledger.market.features.corporate_actions.positions import free_position,
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_steps import add_needs
 from p2pledger.market.holdings.stop import is_hit
+from p2pledger.market.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import (

@@ -13,8 +13,7 @@ from math import ceil
 from typing import Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow
+from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.market.conditions.certificates import (
     CertificateRow,
     ClassRow,
@@ -38,10 +37,12 @@ from p2pledger.market.features.cap_table.grants import (
     pending_changes,
 )
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market import cap_table_events as events

@@ -17,11 +17,11 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.conditions.retired import use_identifier
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after, record_of
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import ZERO_HASH

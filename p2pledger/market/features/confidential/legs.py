@@ -17,8 +17,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, register_of
+from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.conditions.parties import has_role
@@ -35,8 +34,10 @@ from p2pledger.market.features.confidential.rows import (
 )
 from p2pledger.market.features.confidential.verification import MAX_VERDICTS, verdicts_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_amount, require_asset
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import ZERO_HASH

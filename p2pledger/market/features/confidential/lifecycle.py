@@ -8,8 +8,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag
+from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.corporate_actions import ActionStatus, PendingVote, open_actions_of, require_action
@@ -29,6 +28,8 @@ from p2pledger.market.conditions.reorganisations import Involved, closed_before
 from p2pledger.market.features.confidential.rows import NoteRow, require_pool
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

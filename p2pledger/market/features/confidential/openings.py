@@ -7,7 +7,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_amount, require_asset
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.pools import PoolStatus, add_collected, add_income, keeper_of, require_no_pool_account
 from p2pledger.market.conditions.segregation import is_segregated
@@ -28,6 +27,7 @@ from p2pledger.market.features.obligations.segregated import pay_or_owe
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_amount, require_asset
 from p2pledger.primitives.market.confidential import (
     PayPoolIncome,
     RedeemNotes,

@@ -7,7 +7,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.orders import name_of
 from p2pledger.market.conditions.pools import ZERO, put_pool, require_no_pool_account
@@ -15,6 +14,7 @@ from p2pledger.market.features.confidential.rows import NoteRow, pay_out, requir
 from p2pledger.market.features.confidential.verification import commit, joined
 from p2pledger.market.features.orders.rules import require_approver
 from p2pledger.market.holdings.movement import Cause
+from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import FreezeNotes, ReleaseNotes, SeizeNote, ticket_hash

@@ -6,8 +6,7 @@ from collections.abc import Iterable
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table
 from p2pledger.market.conditions import instruments
 from p2pledger.market.conditions.money import require_usable
 from p2pledger.market.conditions.orders import OrderOver, OrderRow, name_of, orders_over
@@ -15,8 +14,10 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.pools import Income, Pool, PoolFreeze, pool_of, put_pool, store_pool
 from p2pledger.market.features.confidential.verification import number_of, scalar
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import NewNote, pool_account

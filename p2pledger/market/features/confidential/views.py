@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from p2pledger.engine.ledger import queries
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.pools import Income, Pool, PoolStatus, keeper_of, pool_of
 from p2pledger.market.feature import Receivable
 from p2pledger.market.features.confidential.openings import OVERDUE_MS
 from p2pledger.market.features.confidential.rows import NoteRow
+from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation

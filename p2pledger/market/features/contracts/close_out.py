@@ -27,7 +27,6 @@ from fractions import Fraction
 from math import ceil
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions.close_out_values import CloseOutValues, Entitlement
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.valuation import Valuation
@@ -52,6 +51,7 @@ from p2pledger.market.features.contracts.terms import (
     unit_of,
 )
 from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput

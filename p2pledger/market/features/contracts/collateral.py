@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.features.contracts.lateness import is_at_fault
 from p2pledger.market.features.contracts.rows import MarginRow, Pledged, pledges_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.contracts import AgreeMargin
 
 

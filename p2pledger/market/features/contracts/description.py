@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
 from p2pledger.market.conditions.limits import count_usage
@@ -15,6 +14,7 @@ from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Event
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.terms import calendar_of, named_assets, unit_of
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id

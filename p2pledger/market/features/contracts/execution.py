@@ -24,8 +24,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Savepoint
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.restrictions import require_deliverable
 from p2pledger.market.conditions.valuation import lapse_of
@@ -79,6 +79,7 @@ from p2pledger.market.features.contracts.terms import (
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement, Note, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -381,3 +382,6 @@ def _pay(books: Books, block: BlockContext, row: ContractRow, secured: Sequence[
     if short or is_forbidden:
         books.roll_back_to(mark)
     return short, is_forbidden
+
+
+add_released_names(__name__)

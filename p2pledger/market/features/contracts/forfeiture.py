@@ -5,8 +5,8 @@ Later versions use ``close_out.py``.
 
 from __future__ import annotations
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.contracts.decimals import times
 from p2pledger.market.contracts.moments import DAY
@@ -24,6 +24,7 @@ from p2pledger.market.features.contracts.terms import (
     calendar_of,
     unit_of,
 )
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.names import asset_id
 
@@ -107,3 +108,6 @@ def close_out(
     for asset, amount in pledged.items() if claim > 0 else ():
         hand_over(books, block, row, asset, debtor, amount)
     end(books, block, identifier, row, ContractStatus.DEFAULTED, 0)
+
+
+add_released_names(__name__)

@@ -18,7 +18,6 @@ from collections.abc import Callable
 from functools import partial
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.market.conditions.concerns import is_concerned
 from p2pledger.market.conditions.gridlock import Candidates, DueStep, covered_steps, gather_steps
 from p2pledger.market.conditions.reorganisations import closed_before
@@ -32,6 +31,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import Due, DueKind, due_key
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason

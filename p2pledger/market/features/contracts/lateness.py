@@ -12,8 +12,6 @@ from collections.abc import Mapping
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.margin_calls import Calls
 from p2pledger.market.contracts.decimals import ONE
@@ -29,8 +27,10 @@ from p2pledger.market.features.contracts.terms import (
     unit_of,
 )
 from p2pledger.market.holdings.backlog import backlog_of, pauses_since
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.holdings.stop import CURE_MS, resumed_ms, stopped_ms
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

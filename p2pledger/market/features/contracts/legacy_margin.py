@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.contracts.moments import DAY, day_of
 from p2pledger.market.contracts.running import Contract
 from p2pledger.market.features.contracts.close_out import valuation_of, value_of, wind_up
@@ -12,6 +11,7 @@ from p2pledger.market.features.contracts.forfeiture import close_out, exposure_o
 from p2pledger.market.features.contracts.lateness import outage_ms
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow, Owed, wake_margin
 from p2pledger.market.features.contracts.terms import RETRY_MS, calendar_of, end_of
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

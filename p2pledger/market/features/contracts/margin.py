@@ -21,8 +21,8 @@ from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.margin_calls import (
     credit_pledge,
@@ -59,6 +59,7 @@ from p2pledger.market.features.contracts.terms import (
     end_of,
     faults_of_terms,
 )
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
@@ -216,3 +217,6 @@ def note_pledge(books: Books, block: BlockContext, row: ContractRow, account: by
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({AgreeMargin: AgreeMarginRule()})
+
+
+add_released_names(__name__)

@@ -6,8 +6,6 @@ from collections import Counter
 from collections.abc import Mapping
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.corporate_actions import payable, redeeming_action
 from p2pledger.market.conditions.valuation import lapse_of, owed_for
 from p2pledger.market.features.contracts.rows import (
@@ -15,6 +13,8 @@ from p2pledger.market.features.contracts.rows import (
 )
 from p2pledger.market.features.obligations.income import assign_unpaid
 from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.market.buckets import Bucket
 
 

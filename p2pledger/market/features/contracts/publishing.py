@@ -7,7 +7,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.needed import first_kept_day
@@ -24,6 +23,7 @@ from p2pledger.market.contracts.decimals import number_of, number_text
 from p2pledger.market.features.settlement.fails.corrections import note_correction
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace

@@ -13,7 +13,6 @@ from collections import Counter
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.limits import rescale_usage
 from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms
 from p2pledger.market.conditions.valuation import owed_for, with_outturns
@@ -21,6 +20,7 @@ from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow, Pledged, forget_late_receipts
 from p2pledger.market.features.contracts.terms import named_assets
 from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 

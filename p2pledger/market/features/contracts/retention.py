@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.needed import Need, first_needed_day, keep_from, needed
 from p2pledger.market.conditions.published import PublishedValue, newest_value
 from p2pledger.market.conditions.retired import remember
@@ -20,6 +19,7 @@ from p2pledger.market.features.contracts.income import deliveries_of
 from p2pledger.market.features.contracts.rows import ContractOf, ContractRow
 from p2pledger.market.features.contracts.terms import needs_of_terms
 from p2pledger.market.features.obligations.rows import DebtCause, OwedBy, obligation, obligation_id
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.text.dates import DAY_MS
 
 _CAUSES: Final = (DebtCause.CONTRACT, DebtCause.COLLATERAL)

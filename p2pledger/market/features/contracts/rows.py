@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from enum import IntEnum
 from typing import Annotated, ClassVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.limits import count_usage
 from p2pledger.market.conditions.margin_calls import Calls, MarginCall, total_of
@@ -27,8 +27,10 @@ from p2pledger.market.features.contracts.terms import (
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -390,3 +392,6 @@ def hand_over(
         cause = Cause.OWNER if block.has(Gate.COLLATERAL_MEETS_GUARDS) else Cause.SETTLEMENT
         route, is_outturn = (payer, spot, payee, FREE_SPOT), is_pledged_outturn(books, row.terms.id, payer, asset)
         move(books, block, Movement(asset, *route, amount, cause, 0, purpose, is_outturn=is_outturn))
+
+
+add_released_names(__name__)

@@ -7,7 +7,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import require_not_retired
@@ -40,6 +39,7 @@ from p2pledger.market.features.contracts.terms import (
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.market.conditions.needed import Need, needed
 from p2pledger.market.conditions.published import ASSET_NAME, Published
@@ -27,6 +27,7 @@ from p2pledger.market.contracts.schedules import CALENDARS, business_days_before
 from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market.contracts.types import contract_of, lost_events
 from p2pledger.market.features.calendars.rows import former_calendar
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -393,3 +394,6 @@ def _require_payable(books: Books, events: list[Event]) -> None:
     limits = {currency: U64_MAX * unit_of(books, asset_id(currency)) for currency in sorted({each for _, each in net})}
     if any(abs(amount) > limits[currency] for currency, amount in amounts):
         raise Refused(Reason.BAD_CONTRACT, "a payment is above 2^64 - 1 smallest units")
+
+
+add_released_names(__name__)

@@ -25,9 +25,9 @@ from fractions import Fraction
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.corporate_actions import (
@@ -62,6 +62,8 @@ from p2pledger.market.features.contracts.terms import (
 from p2pledger.market.features.corporate_actions import servicing
 from p2pledger.market.features.corporate_actions.event_order import timer_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
@@ -336,3 +338,6 @@ def action_for(books: Books, block: BlockContext, row: BondRow, calendar: Calend
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({ServiceBond: ServiceBondRule()})
+
+
+add_released_names(__name__)

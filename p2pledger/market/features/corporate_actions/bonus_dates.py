@@ -7,7 +7,6 @@ count or change units in that period are refused, whichever is announced first.
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.bonus_issues import PendingBonus, pending_bonus
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -19,6 +18,7 @@ from p2pledger.market.conditions.corporate_actions import (
 )
 from p2pledger.market.conditions.reorganisations import Involved
 from p2pledger.market.conditions.restrictions import is_restricted
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 from p2pledger.primitives.reasons import Reason
 

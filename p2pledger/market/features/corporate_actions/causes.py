@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.corporate_actions.positions import Booking
@@ -17,6 +16,7 @@ from p2pledger.market.reading.causes import (
     Explanation,
     action_text,
 )
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text

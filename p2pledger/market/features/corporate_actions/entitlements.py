@@ -12,7 +12,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     Entitled,
@@ -28,6 +27,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders, core_ratio, in_runs
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import debit_for_run, is_unguarded
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -23,8 +23,6 @@ from collections.abc import Iterator
 from enum import IntEnum
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
@@ -37,7 +35,8 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import requ
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
 from p2pledger.market.features.orders.deferral import is_seizure_deferred
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule, schedule_resumption
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import AssetKind

@@ -8,7 +8,6 @@ from itertools import islice
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books, Row
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.market.conditions.reorganisations import (
     Change,
@@ -25,6 +24,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_steps import (
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.reading.asset_indexes import rows_in_asset
 from p2pledger.market.reading.indexes import Index, is_complete
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
 

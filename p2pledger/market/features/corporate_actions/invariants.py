@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.tables import Asset, AssetFlag
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, MarketClaim, require_action
 from p2pledger.market.conditions.reorganisations import Closure, Followed, FollowedIn, conversions
@@ -19,6 +19,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
 )
 from p2pledger.market.holdings.buckets import amount_in
 from p2pledger.market.holdings.due import DueKind, Postponed, PostponedFor, is_scheduled
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import asset_text

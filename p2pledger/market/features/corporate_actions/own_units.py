@@ -11,7 +11,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import ActionRow, payment_for, write_down
 from p2pledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.market.conditions.held import disposable
@@ -29,6 +28,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.market.reading.indexes import key_parts
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 

@@ -12,7 +12,6 @@ entitlement. The only state between batches is ``served``. The issuer owes each 
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.conditions.omnibus import credit_customer
 from p2pledger.market.conditions.pools import add_income, keeper_of, redeem_pool
@@ -20,6 +19,7 @@ from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind

@@ -12,8 +12,6 @@ from typing import NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.reorganisations import Change, Credit, Term
 from p2pledger.market.features.corporate_actions.positions import (
     delivery,
@@ -23,8 +21,10 @@ from p2pledger.market.features.corporate_actions.positions import (
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.bulk_tasks import CoreRatio, MovedForHolders, core_ratio
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.move import debit_for_run, is_counted, is_unguarded, restate_for_run
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 
 

@@ -7,7 +7,6 @@ from math import ceil
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock, Table
 from p2pledger.market.conditions.custody import Beneficiary, allocated
 from p2pledger.market.conditions.held import disposable
@@ -20,6 +19,7 @@ from p2pledger.market.features.orders.reorganisation import follow_position
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, restate
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind

@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, OpenAction, payable, require_action
 from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import ActionKind
 

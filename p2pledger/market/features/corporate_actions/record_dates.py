@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterator
 from itertools import takewhile
 from typing import Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import Asset, AssetFlag, Table
+from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.certificates import GrantOfClass
 from p2pledger.market.conditions.corporate_actions import (
@@ -63,8 +63,9 @@ from p2pledger.market.features.netting.closing import finish_pay_outs, pay_out_b
 from p2pledger.market.features.netting.reorganisation import is_in_cycle
 from p2pledger.market.features.orders.shares import finish_seizures
 from p2pledger.market.holdings.due import DueItem, DueKind, schedule, unschedule
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.stop import CURE_MS, is_hit
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -276,3 +277,6 @@ def hold_parked(books: Books, block: BlockContext, reference: bytes) -> None:
     row = require_action(books, reference, or_for_vote=True)
     books.put(RecordDay, timer_key(row.record_ms, reference), None)
     update_closure(books, block, row.terms.asset)
+
+
+add_released_names(__name__)

@@ -14,8 +14,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionRow, holders_behind, payable, payment_for
@@ -25,6 +25,7 @@ from p2pledger.market.features.corporate_actions.payout import pay_out
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["next_round_ms", "redeem_next"]
@@ -78,3 +79,6 @@ def _from_customer(books: Books, block: BlockContext, asset: bytes, account: byt
         return 0
     reallocate(books, account, asset, customer, b"", share)
     return share
+
+
+add_released_names(__name__)

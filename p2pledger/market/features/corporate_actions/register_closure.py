@@ -7,8 +7,7 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, Holding
+from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.certificates import GrantOfClass
 from p2pledger.market.conditions.corporate_actions import (
@@ -67,10 +66,11 @@ from p2pledger.market.features.corporate_actions.reorganisation_steps import (
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, pauses_since, start_backlog
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, resume_postponed, schedule, schedule_resumption
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import CURE_MS, is_hit
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind

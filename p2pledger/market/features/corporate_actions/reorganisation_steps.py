@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, truncate_rule_name
 from p2pledger.market.conditions.reorganisations import Credit
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
@@ -17,6 +16,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     require_reorganisation,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.rule import BlockContext, truncate_rule_name
 from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 

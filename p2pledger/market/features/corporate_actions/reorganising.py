@@ -31,7 +31,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.corporate_actions import (
     ActionStatus,
@@ -78,6 +77,7 @@ from p2pledger.market.holdings.bulk_tasks import in_runs
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import require_movable
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

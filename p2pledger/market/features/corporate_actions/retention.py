@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import (
     ActionOf,
     ActionRow,
@@ -31,6 +30,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
 )
 from p2pledger.market.features.corporate_actions.servicing import GRACE_MS
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.actions import ActionKind
 
 

@@ -27,9 +27,9 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, register_of
+from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.corporate_actions import (
@@ -91,9 +91,10 @@ from p2pledger.market.features.corporate_actions.reorganisation_rules import (
 from p2pledger.market.features.settlement.market_claims import claims_end_ms
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.frozen_records import replace
@@ -632,3 +633,6 @@ def _end(
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {AnnounceAction: AnnounceActionRule(), WithdrawAction: WithdrawActionRule(), FundAction: FundActionRule()}
 )
+
+
+add_released_names(__name__)

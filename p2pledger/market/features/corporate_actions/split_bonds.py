@@ -11,7 +11,6 @@ from fractions import Fraction
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
@@ -23,6 +22,7 @@ from p2pledger.market.conditions.corporate_actions import (
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.corporate_actions.bonds import BondRow
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -19,7 +19,6 @@ from p2pledger import core
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.finality import ValidatorSetProof, check_headers, check_validator_proof
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.cross_ledger import (
     ForeignHeaders,
@@ -29,6 +28,7 @@ from p2pledger.market.conditions.cross_ledger import (
     set_key,
 )
 from p2pledger.market.features.cross_ledger.packing import STEP
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART, Restart

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.finality import ValidatorSetProof
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.cross_ledger import (
     Awaiting,
     Checkpoint,
@@ -27,6 +26,7 @@ from p2pledger.market.features.cross_ledger.light_client import (
 )
 from p2pledger.market.features.cross_ledger.packing import VOTE_ROWS
 from p2pledger.market.features.cross_ledger.units import conclude
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cross_ledger import CheckpointLink, RelayValidators, RelayVotes, ReportFork
 from p2pledger.primitives.reasons import Reason

@@ -13,8 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books, decode_row
-from p2pledger.engine.ledger.rule import BlockContext, require_account, require_asset
-from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
+from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.corporate_actions import require_action
 from p2pledger.market.conditions.cross_ledger import (
@@ -35,9 +34,11 @@ from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.settlement.market_claims import note_held_claims
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.move import force
+from p2pledger.market.rule import BlockContext, require_account, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

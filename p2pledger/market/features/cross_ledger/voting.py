@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
@@ -45,6 +44,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards, move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.cross_ledger import (
     MAX_TERM_MS,
     Earmark,

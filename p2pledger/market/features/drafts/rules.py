@@ -15,13 +15,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
@@ -391,3 +392,6 @@ def rules(must_sign: _MustSign, observer: DraftObserver | None = None) -> Mappin
         ExecuteDraft: ExecuteDraftRule(observer),
         DeclineDraft: DeclineDraftRule(observer),
     }
+
+
+add_released_names(__name__)

@@ -14,10 +14,10 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table, replay_key
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus, claim_if_proved
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

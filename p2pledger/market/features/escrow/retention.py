@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.text.dates import DAY_MS
 
 _MAX_SECRET_MS: Final = 90 * DAY_MS

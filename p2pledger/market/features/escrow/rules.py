@@ -32,8 +32,8 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import DAY_MS
@@ -48,6 +48,7 @@ from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop, stopped_ms
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -414,3 +415,6 @@ def _is_extended(books: Books, block: BlockContext, identifier: bytes, row: Escr
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {OpenEscrow: OpenEscrowRule(), FulfilEscrow: FulfilEscrowRule(), ReturnEscrow: ReturnEscrowRule()}
 )
+
+
+add_released_names(__name__)

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions import instruments, permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.money import require_usable
@@ -19,8 +17,10 @@ from p2pledger.market.conditions.trades import (
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.exchange.rows import BookRow, Trader, TradingOrder
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import asset_text

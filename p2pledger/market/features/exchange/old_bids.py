@@ -9,12 +9,12 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.trades import require_current_price
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import BookOfSecurity, position_of
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import Side
 

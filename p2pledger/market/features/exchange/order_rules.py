@@ -14,8 +14,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_amount, require_asset
-from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.concerns import is_concerned
 from p2pledger.market.conditions.holders import until_counted
@@ -41,7 +39,9 @@ from p2pledger.market.features.exchange.venue_rules import is_venue_of
 from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.stop import current_stop
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK
 from p2pledger.primitives.codec import U64_MAX

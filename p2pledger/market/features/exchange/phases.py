@@ -15,7 +15,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import (
@@ -30,6 +29,7 @@ from p2pledger.market.features.exchange.uncrossing import RETRY_MS, begin, next_
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.stop import stopped_ms
 from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

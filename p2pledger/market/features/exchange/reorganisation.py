@@ -7,7 +7,6 @@ from itertools import chain, islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.drafts.rules import DraftRow, void_draft
@@ -16,6 +15,7 @@ from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import BookRow, Uncrossing
 from p2pledger.market.features.exchange.terms import with_reference_price
 from p2pledger.market.features.exchange.uncrossing import PAGE_STEPS, work_of
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -10,9 +10,9 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.retired import day_key
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import (

@@ -6,9 +6,9 @@ import re
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused, require_asset
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.exchange.rows import BookRow
+from p2pledger.market.rule import Refused, require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import BookPhase, SetBook

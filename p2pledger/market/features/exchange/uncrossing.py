@@ -26,7 +26,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.parties import beneficial_owner_of, customer_of
 from p2pledger.market.features.exchange.auction_price import offset, price_of
@@ -44,6 +43,7 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.features.exchange.terms import with_reference_price
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce, TradingOrderStatus

@@ -7,7 +7,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.corporate_actions import watch_ex_dates
 from p2pledger.market.conditions.membership import acting_for
@@ -28,6 +27,7 @@ from p2pledger.market.features.exchange.terms import book_of_terms
 from p2pledger.market.features.exchange.uncrossing import begin, next_stage, require_idle
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, HaltBook, SetBook, SetBookPhase
 from p2pledger.primitives.reasons import Reason

@@ -9,9 +9,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice, product
 from typing import Final
 
-from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.membership import acting_for, is_expelled
 from p2pledger.market.conditions.orders import OrderOver, OrderRow
@@ -36,10 +34,12 @@ from p2pledger.market.features.exchange.rows import (
     symbol_key,
 )
 from p2pledger.market.features.settlement.agreement import has_authorised
+from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import MAX_ROWS, Budgeted, cursor_of
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, BookPhase, Side, TradingOrderStatus

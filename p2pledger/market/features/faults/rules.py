@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.faults.parties import consenting_parties
 from p2pledger.market.holdings.backlog import start_backlog
 from p2pledger.market.holdings.due import DueItem, Parked, schedule, unschedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.faults import CancelTask, RetryTask
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason

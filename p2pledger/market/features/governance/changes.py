@@ -10,10 +10,10 @@ from contextlib import suppress
 from dataclasses import astuple
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.rules_in_force import RulesRow, activation_bounds
+from p2pledger.engine.ledger.rules_in_force import RulesRow
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.applications import schedule_upgrade
@@ -22,6 +22,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, party_named, powers_need_votes
 from p2pledger.market.conditions.rulebook import ARTICLES, ArticleRow
 from p2pledger.market.features.governance import keepers, ledger_links, members
+from p2pledger.market.features.governance.activation import activation_bounds
 from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.governance.rows import (
     BylawRow,
@@ -34,6 +35,7 @@ from p2pledger.market.features.governance.rows import (
 from p2pledger.market.features.governance.seats import Seats
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
 from p2pledger.market.features.validators.staking import STAKED_ENGINES, issue_native
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
@@ -288,3 +290,6 @@ def _cancel(books: Books, block: BlockContext, number: int) -> None:
         raise Refused(Reason.PROPOSAL_CLOSED, f"proposal {number} is {row.line.status}")
     line = replace(row.line, status=ProposalStatus.WITHDRAWN, why="cancelled by a vote", decided_height=block.height)
     put_proposal(books, replace(row, line=line))
+
+
+add_released_names(__name__)

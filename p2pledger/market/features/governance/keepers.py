@@ -12,12 +12,12 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Register
 from p2pledger.market.conditions.claims import Claim, topic_key
 from p2pledger.market.conditions.membership import SuccessorRow, is_expelled, require_unexpelled
 from p2pledger.market.features.governance.members import require_member
 from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import NameSuccessor, OpenRegister

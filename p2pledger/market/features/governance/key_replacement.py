@@ -14,12 +14,12 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.membership import is_reader
 from p2pledger.market.features.governance.members import require_member
 from p2pledger.market.features.governance.rows import LastReplacementRow
 from p2pledger.market.features.validators.replaced_keys import ReplacedKeyRow, replacement_of
 from p2pledger.market.features.validators.seats import write_seats
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.names import genesis_account_id

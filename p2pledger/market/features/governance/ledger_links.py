@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions.cross_ledger import (
     CrossTradeRow,
     ForeignHeaders,
@@ -20,6 +19,7 @@ from p2pledger.market.conditions.cross_ledger import (
     trade_of,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import ForceVotes, LinkLedger, UnlinkLedger
 from p2pledger.primitives.market.lookalikes import is_valid_name

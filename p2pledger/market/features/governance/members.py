@@ -7,8 +7,7 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import NOBODY, Account, AccountFlag, Party
+from p2pledger.engine.ledger.tables import NOBODY, Account, Party
 from p2pledger.market.conditions.lookalikes import NameKind, require_distinct, take_name
 from p2pledger.market.conditions.membership import (
     MemberRow,
@@ -25,7 +24,8 @@ from p2pledger.market.conditions.parties import (
     roles_in_force,
 )
 from p2pledger.market.features.governance.rows import OperatorRow
-from p2pledger.market.holdings.flags import set_account_flag
+from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles

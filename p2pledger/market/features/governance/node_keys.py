@@ -12,10 +12,9 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.approvals import approving_keys
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
-from p2pledger.engine.ledger.rules_in_force import ActivateRulesRule
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.parties import powers_need_votes
+from p2pledger.market.features.governance.activation import ActivateRulesRule
 from p2pledger.market.features.governance.changes import decoded, rules_for, try_changes
 from p2pledger.market.features.governance.count import verdict_of
 from p2pledger.market.features.governance.progress import enact
@@ -23,6 +22,7 @@ from p2pledger.market.features.governance.rows import ProposalRow, put_proposal
 from p2pledger.market.features.governance.rules import entered, require_room
 from p2pledger.market.features.governance.seats import voter_of, voters_of
 from p2pledger.market.features.validators.seats import SetValidatorsRule
+from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.chain.transactions import SetValidators, approval_message
 from p2pledger.primitives.frozen_records import replace

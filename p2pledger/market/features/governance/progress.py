@@ -15,9 +15,9 @@ from contextlib import suppress
 from itertools import islice, takewhile
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, Table
 from p2pledger.market.conditions.membership import MemberRow
 from p2pledger.market.features.governance.changes import decoded, make_changes, questions_of
@@ -36,6 +36,7 @@ from p2pledger.market.features.governance.rows import (
 )
 from p2pledger.market.features.governance.seats import with_present_key
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import changes as to
@@ -220,3 +221,6 @@ def enact(books: Books, block: BlockContext, row: ProposalRow) -> None:
     else:
         line = replace(row.line, status=ProposalStatus.ENACTED, enacted_height=block.height, effective_height=effective)
     put_proposal(books, replace(row, line=line))
+
+
+add_released_names(__name__)

@@ -10,7 +10,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.market.conditions.parties import powers_need_votes
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.features.governance.changes import decoded, questions_of, rules_for, try_changes
@@ -26,6 +25,7 @@ from p2pledger.market.features.governance.rows import (
     put_proposal,
 )
 from p2pledger.market.features.governance.seats import voters_of
+from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitReader, Method
 from p2pledger.primitives.market.governance import MAX_CHANGES, CastVote, Decree, Option, Propose, WithdrawProposal

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.membership import is_expelled, require_unexpelled
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.features.validators.replaced_keys import replacement_of, require_no_replaced_key
 from p2pledger.market.features.validators.seats import write_seats
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.market.changes import Change, SeatValidator
 from p2pledger.primitives.market.lookalikes import is_valid_name
@@ -117,3 +118,6 @@ class Seats:
     def _require_simplex(self) -> None:
         if self._block.spec.engine != "simplex":
             raise Refused(Reason.WRONG_ENGINE, "only simplex changes its validators by vote")
+
+
+add_released_names(__name__)

@@ -27,9 +27,9 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.parameters_in_force import KEYS
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
 from p2pledger.market.conditions.parties import signer_of
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, MAX_COMPARED, Once
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import SignedTransaction

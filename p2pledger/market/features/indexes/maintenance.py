@@ -22,7 +22,6 @@ from p2pledger import core
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, decode_row
 from p2pledger.engine.ledger.outcome import Fault
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, is_loose, record_number, stored_table
 from p2pledger.market.containment import contain
@@ -46,6 +45,7 @@ from p2pledger.market.reading.indexes import (
     progress_of,
     stored_entries,
 )
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 CORE_TABLES: Final = frozenset(

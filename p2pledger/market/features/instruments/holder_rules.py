@@ -7,8 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AssetFlag
+from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.holders import (
@@ -22,7 +21,8 @@ from p2pledger.market.conditions.holders import (
 )
 from p2pledger.market.conditions.pools import require_unpooled
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import is_valid_country

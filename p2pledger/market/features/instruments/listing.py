@@ -7,8 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, Party
+from p2pledger.engine.ledger.tables import Party
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import require_authorised
 from p2pledger.market.conditions.exemptions import set_blocking_flag
@@ -23,7 +22,8 @@ from p2pledger.market.conditions.lookalikes import NameKind, free_name, require_
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.venues import Venue, venue_key
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import (
     Accredit,

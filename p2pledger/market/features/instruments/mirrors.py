@@ -14,12 +14,12 @@ from typing import Any, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.engine.ledger.tables import Table, TableRow, register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.instruments import circulating, is_mirror
 from p2pledger.market.conditions.needed import first_kept_day
 from p2pledger.market.conditions.reorganisations import changes_since
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason

@@ -10,10 +10,10 @@ from math import ceil
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.instruments import InstrumentRow, circulating, outstanding
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

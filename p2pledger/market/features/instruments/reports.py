@@ -6,10 +6,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.tables import Asset, AssetFlag, Table, register_of
+from p2pledger.engine.ledger.tables import Asset, Table, register_of
 from p2pledger.market.conditions.instruments import Accreditation
 from p2pledger.market.features.instruments.views import break_text, breaks_of
 from p2pledger.market.features.parties.reports import EXPIRY_NOTICE_MS, HolderSearch
+from p2pledger.market.holdings import queries as holding_queries
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
@@ -56,7 +58,7 @@ def _accreditation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLi
 
 def _break_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the open reconciliation breaks of the registers that these accounts keep."""
-    kept = {code: row.depository for code, row in queries.registers(read.version) if row.depository in accounts}
+    kept = {code: row.depository for code, row in holding_queries.registers(read.version) if row.depository in accounts}
     if not kept:
         return
     for asset, _ in queries.rows(read.version, Table.ASSETS):

@@ -9,10 +9,10 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.needed import keep_from
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.instruments.mirrors import Statement
+from p2pledger.market.rule import BlockContext
 
 _MAX_BREAK: Final = 1_024
 """The most daily statements that a reconciliation break may span and still retire.

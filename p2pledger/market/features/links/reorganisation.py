@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.links.rules import Link
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 

@@ -26,8 +26,7 @@ from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.queries import assets, rows
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
+from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Flow, Holding, PartRow, Table, TableRow, asset_of, register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.instruments import holds_until, is_mirror
@@ -39,8 +38,10 @@ from p2pledger.market.conditions.shared_payments import require_may_cross
 from p2pledger.market.features.accounts.conservation import Finding
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.holdings.queries import assets
 from p2pledger.market.move import move
 from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

@@ -6,7 +6,6 @@ A payer's *room* is the lesser of its cap and its cover's value, less its net de
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
 from p2pledger.market.features.netting.admission import deliver_on_credit, has_room, may_use_credit, try_delivery
 from p2pledger.market.features.netting.cycles import Cycle
@@ -19,6 +18,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, r
 from p2pledger.market.features.settlement.settling import attempt_gross
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import advance_pass, pass_of, request_urgent_pass
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.names import AssetKind
 
 

@@ -25,8 +25,8 @@ from itertools import groupby, islice
 from types import MappingProxyType
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import RecordDay, require_action
 from p2pledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
@@ -62,6 +62,7 @@ from p2pledger.market.holdings.due import DueKind, Postponed, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import CURE_MS, STOP_KEY, MarketStop, stopped_ms
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -405,3 +406,6 @@ _PHASES: Final[Mapping[Phase, Callable[[Cycle], None]]] = MappingProxyType(
         Phase.CONFIRMING: _confirm,
     }
 )
+
+
+add_released_names(__name__)

@@ -13,8 +13,8 @@ from functools import partial
 from math import ceil
 from typing import Annotated, ClassVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.calendars import require_calendar
@@ -30,6 +30,7 @@ from p2pledger.market.conditions.valuation import ANY_AGE, DatedPrice, Valuation
 from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
@@ -291,3 +292,6 @@ def end_membership(
         )
     books.put(Member, Member.key(market.id, account), None)
     books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members - 1))
+
+
+add_released_names(__name__)

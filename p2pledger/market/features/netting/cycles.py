@@ -14,10 +14,10 @@ from enum import IntEnum
 from itertools import islice
 from typing import Annotated, ClassVar, Final, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import KEYS
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, ParameterRow, PartRow, Table
+from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import reserved_for_debts
 from p2pledger.market.conditions.held import holds_on
@@ -29,8 +29,10 @@ from p2pledger.market.features.settlement.credit.usage import draw_for_cycle, dr
 from p2pledger.market.features.settlement.rows import NEVER, InstructionRow, LegRow, Moment, require_instruction
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -453,3 +455,6 @@ class Cycle:
 def _hashed(position: bytes) -> bytes:
     """Return a 24-byte hash of a position. A key has no room for both a whole position and a rank."""
     return tagged_hash(OBJECT_TAG, position)[:24]
+
+
+add_released_names(__name__)

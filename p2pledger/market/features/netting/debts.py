@@ -8,10 +8,10 @@ written off.
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.markets import MarketRow, default_id, written_off
 from p2pledger.market.features.netting.cover import Debt, debt_of
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, obligation_id, owe, reduce
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 

@@ -15,8 +15,8 @@ from fractions import Fraction
 from itertools import islice
 from typing import Annotated, ClassVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import calendar_key
 from p2pledger.market.conditions.markets import DEFAULT_KIND, MarketRow, default_id, has_defaulted, member_of
@@ -51,6 +51,7 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
 )
 from p2pledger.market.holdings.due import Due, DueKind
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -205,3 +206,6 @@ def _carry_balances(books: Books, block: BlockContext, market: MarketRow, accoun
         elif debt.balance > 0 or not has_defaulted(books, market, other):
             carry(books, block, market, account, other, debt.balance)
     return is_owing
+
+
+add_released_names(__name__)

@@ -16,7 +16,6 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.markets import MarketRow, member_of
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import close, with_participant
@@ -39,6 +38,7 @@ from p2pledger.market.features.settlement.rows import (
     with_due,
 )
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.market.netting import SetNetting

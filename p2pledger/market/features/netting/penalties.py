@@ -11,11 +11,11 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.markets import MarketRow, member_of
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.settlement.fails.collection import debts_of, note_payment
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Penalty, mandate_id
+from p2pledger.market.rule import BlockContext
 
 MAX_PENALTIES: Final = 256
 """The unpaid penalties that an exposure, or one step of a default, reads."""

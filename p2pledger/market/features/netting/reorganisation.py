@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import require_action
 from p2pledger.market.conditions.markets import MarketRow, market_key_of
 from p2pledger.market.conditions.reorganisations import Change
@@ -28,6 +27,7 @@ from p2pledger.market.features.netting.novation import Trade
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.contracts import Eligible
 

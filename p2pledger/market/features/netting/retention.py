@@ -10,13 +10,13 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.needed import EVERY_SUBJECT, Need
 from p2pledger.market.feature import LONG_AGO_MS, Retention
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, Net, Phase
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.settlement.rows import NEVER
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.text.dates import DAY_MS
 

@@ -18,7 +18,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     open_actions_of,
@@ -49,6 +48,7 @@ from p2pledger.market.features.obligations.rows import (
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move, require_movable
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import pooled_asset

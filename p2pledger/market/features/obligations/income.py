@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, obligation_id, owe, reduce
+from p2pledger.market.rule import BlockContext
 
 
 def issuer_debt_id(action: ActionRow, holder: bytes) -> bytes:

@@ -6,10 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.tables import Account, AccountFlag
+from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
 from p2pledger.market.features.obligations.rows import Claimable, DebtCause, Obligation, OwedBy, OwedTo, held_spot
 from p2pledger.market.holdings.buckets import amount_in
+from p2pledger.market.holdings.flags import AccountFlag
 
 
 def check_obligations(state: Readable) -> Iterator[str]:

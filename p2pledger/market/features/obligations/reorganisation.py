@@ -8,13 +8,13 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.debts import Collection, collect_at, collection_id, reserve
 from p2pledger.market.conditions.holders import require_entitled
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import Obligation, claim_income, owe, set_amount
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 

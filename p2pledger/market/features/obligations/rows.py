@@ -12,8 +12,7 @@ from itertools import islice
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import (
     MarketClaim,
     open_actions_of,
@@ -26,7 +25,8 @@ from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.reorganisations import old_units_until_ms
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.market.holdings.flags import set_account_flag
+from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.deferred import dataclass

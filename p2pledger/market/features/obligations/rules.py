@@ -11,7 +11,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_amount
 from p2pledger.market.conditions import orders, permissions
 from p2pledger.market.conditions.markets import note_write_off
 from p2pledger.market.conditions.parties import same_party
@@ -25,6 +24,7 @@ from p2pledger.market.features.obligations.rows import (
     release_retained,
 )
 from p2pledger.market.features.obligations.segregated import release_held
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_amount
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason

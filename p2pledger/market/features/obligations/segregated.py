@@ -10,12 +10,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.market.conditions.pools import add_collected
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation, held_spot, obligation_id, owe
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, move, require_movable
+from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.obligations import WriteOffObligation

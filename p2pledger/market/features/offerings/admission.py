@@ -6,15 +6,6 @@ from itertools import pairwise
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    require_account,
-    require_amount,
-    require_asset,
-    require_no_overflow,
-)
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.claims import claim_of
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -25,8 +16,17 @@ from p2pledger.market.conditions.trades import Trade, check_trade, sale_legs
 from p2pledger.market.features.offerings.pricing import cost, price_at
 from p2pledger.market.features.offerings.rows import Subscription, campaign_of, spot_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    require_account,
+    require_amount,
+    require_asset,
+    require_no_overflow,
+)
 from p2pledger.primitives.market.allotment import RATE_TICK, bidder_cap
 from p2pledger.primitives.market.offerings import BidRate, Method, OpenCampaign, OpenOffering, Subscribe
 from p2pledger.primitives.market.parties import Role

@@ -23,8 +23,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.holders import is_newcomer
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.offerings import admission
@@ -59,9 +57,11 @@ from p2pledger.market.features.offerings.rows import (
 )
 from p2pledger.market.features.offerings.rules import REVEAL_MS
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import is_hit
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import allotment

@@ -15,8 +15,6 @@ from collections.abc import Iterator
 from itertools import islice
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
-from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.conditions import permissions
 from p2pledger.market.features.offerings.admission import require_outsider
 from p2pledger.market.features.offerings.repayment import repay, with_claim
@@ -45,6 +43,8 @@ from p2pledger.market.features.offerings.rows import (
     subscriptions,
     wind_up,
 )
+from p2pledger.market.holdings.flags import AccountFlag
+from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offerings import MAX_REPORTS, LeaveCampaign, ReportMilestone, Verdict, VoteInCampaign
 from p2pledger.primitives.reasons import Reason

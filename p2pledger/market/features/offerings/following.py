@@ -14,7 +14,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.reorganisations import Change, chained_history
 from p2pledger.market.feature import Busy, ElectionFollower, Follower, Stage
 from p2pledger.market.features.offerings.campaigns import note_locked
@@ -33,6 +32,7 @@ from p2pledger.market.features.offerings.rows import (
     subscription_of,
     wind_up,
 )
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

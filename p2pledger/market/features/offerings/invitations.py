@@ -7,7 +7,6 @@ from functools import cache, partial
 from itertools import islice
 from typing import Final
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions import claims, permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.orders import OrderRow, orders_over, rows_over
@@ -26,6 +25,7 @@ from p2pledger.market.features.parties.reports import HolderSearch
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import is_wholly_frozen
 from p2pledger.market.reading.terms import units_text
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import OpenOffering, Subscribe
 from p2pledger.primitives.names import asset_text

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from math import gcd
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.market.allotment import COUPON_STEP, PAR, bill_price, divide_round_up, note_price
 from p2pledger.primitives.market.offerings import Method, OpenOffering
 from p2pledger.primitives.text.prices import PRICE_SCALE

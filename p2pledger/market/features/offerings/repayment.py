@@ -13,7 +13,6 @@ from fractions import Fraction
 from math import ceil, floor
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import payment_for, redeeming_action
 from p2pledger.market.conditions.debts import reserved_for_debts
 from p2pledger.market.conditions.held import disposable
@@ -33,6 +32,7 @@ from p2pledger.market.features.offerings.rows import (
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
 
 

@@ -6,7 +6,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Retention
@@ -19,6 +18,7 @@ from p2pledger.market.features.offerings.rows import (
     put_subscription,
     subscriptions,
 )
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.text.dates import DAY_MS
 
 

@@ -17,7 +17,6 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import debts
 from p2pledger.market.conditions.parties import holder_of, same_party
@@ -27,6 +26,7 @@ from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import stopped_ms
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering, Verdict

@@ -7,7 +7,6 @@ from hashlib import sha256
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_no_overflow
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.holders import is_newcomer
 from p2pledger.market.conditions.parties import holder_of
@@ -41,6 +40,7 @@ from p2pledger.market.features.offerings.rows import (
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_amount, require_no_overflow
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.allotment import RATE_TICK, bidder_cap
 from p2pledger.primitives.market.offerings import (

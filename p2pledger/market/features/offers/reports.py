@@ -9,12 +9,12 @@ from itertools import chain, islice, zip_longest
 from typing import Final
 
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.trades import require_current_price
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.terms import units_text
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.responses.views import TaskLine
 
 MAX_TASKS: Final = 20

@@ -14,16 +14,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    Rule,
-    require_account,
-    require_amount,
-    require_asset,
-    require_no_overflow,
-)
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -43,6 +35,15 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    Rule,
+    require_account,
+    require_amount,
+    require_asset,
+    require_no_overflow,
+)
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
@@ -271,3 +272,6 @@ def expire_offer(books: Books, block: BlockContext, reference: bytes) -> int:
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {PlaceOffer: PlaceOfferRule(), TakeOffer: TakeOfferRule(), WithdrawOffer: WithdrawOfferRule()}
 )
+
+
+add_released_names(__name__)

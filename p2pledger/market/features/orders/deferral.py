@@ -14,13 +14,13 @@ from functools import partial
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.late_seizures import is_spun_off_by
 from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, change_over, over_key
 from p2pledger.market.conditions.reorganisations import Change, outturn_since
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.orders.seizure import holdings_in
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

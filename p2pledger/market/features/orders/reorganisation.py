@@ -26,8 +26,7 @@ from math import ceil
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import (
     EVERYTHING,
@@ -44,6 +43,8 @@ from p2pledger.market.conditions.reorganisations import Change, Credit, scope_of
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.orders.deferral import DeferredOrder, leaves_outturns
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

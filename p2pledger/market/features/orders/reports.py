@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of, orders_over, rows_over
 from p2pledger.market.conditions.parties import accounts_of, beneficial_party_of, holder_of
@@ -19,6 +18,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import is_wholly_frozen
 from p2pledger.market.reading.indexes import EVERYBODY
 from p2pledger.market.reading.terms import units_text
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.dates import DAY_MS, time_text
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.account_counts import count_accounts
@@ -57,6 +57,7 @@ from p2pledger.market.features.orders.sums import begin_summing
 from p2pledger.market.features.parties.sub_accounts import has_share, segregate_for_order
 from p2pledger.market.holdings.due import DueKind, schedule, schedule_resumption
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -472,3 +473,6 @@ def expire_order(books: Books, block: BlockContext, reference: bytes) -> int:
     is_wide = order.party and not order.account and block.has(Gate.BOUNDED_ORDERS)
     accounts = sum(1 for _ in accounts_of(books, order.party)) if is_wide else 0
     return max(1, len(order.over)) + accounts // _ACCOUNTS_A_UNIT
+
+
+add_released_names(__name__)

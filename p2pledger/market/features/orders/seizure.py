@@ -25,10 +25,10 @@ from collections.abc import Iterator
 from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import Asset, AssetFlag
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.custody import beneficiaries_of
 from p2pledger.market.conditions.late_seizures import (
     CLOSED_RULE,
@@ -62,8 +62,10 @@ from p2pledger.market.feature import Catalogue, Encumbrancer
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.shares import begin_seizing
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -283,3 +285,6 @@ def _catch(books: Books, block: BlockContext, identifier: bytes, order: OrderRow
     over = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
     more = replace(over, all_take=left) if all_accounts else replace(over, takes=left)
     change_over(books, block, identifier, subject, asset, more)
+
+
+add_released_names(__name__)

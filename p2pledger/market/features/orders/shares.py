@@ -15,13 +15,13 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
 from p2pledger.market.conditions.omnibus import Seizing, reallocate, seizing_id
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import Due, DueKind, due_key, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import Order
 

@@ -28,7 +28,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus, end_order, name_of
 from p2pledger.market.conditions.retired import require_not_retired
@@ -36,6 +35,7 @@ from p2pledger.market.features.orders.rules import require_approver
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import MAX_STOP_MS, Power, StopMarket

@@ -8,7 +8,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.prior_rights import (
@@ -19,6 +18,7 @@ from p2pledger.market.holdings.prior_rights import (
     add_to_sum,
     sum_key,
 )
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 ENCUMBRANCE_PAGE: Final = 1_024

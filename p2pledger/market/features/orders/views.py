@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from p2pledger.engine.ledger import queries
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.orders import OrderOver, OrderRow, name_of
 from p2pledger.market.conditions.parties import holder_of, party_of
 from p2pledger.market.features.orders.indexes import ORDERS_NAMING, RELEASES
+from p2pledger.market.holdings import queries
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.frozen import frozen_amount

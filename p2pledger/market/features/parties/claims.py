@@ -7,7 +7,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.engine.ledger.tables import Party
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.claims import COUNTRY, Claim, Trusted, topic_key
@@ -15,6 +14,7 @@ from p2pledger.market.conditions.instruments import holds_until
 from p2pledger.market.conditions.membership import acting_for, require_unexpelled
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.reading.readers import READERS
+from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, is_valid_country
 from p2pledger.primitives.reasons import Reason

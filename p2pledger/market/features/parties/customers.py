@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from p2pledger.engine.ledger import queries
 from p2pledger.market.conditions.parties import customer_of, holder_of, sub_accounts_of
 from p2pledger.market.features.parties.indexes import SHARES
+from p2pledger.market.holdings import queries
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.market.reading.frozen import frozen_amount, frozen_share

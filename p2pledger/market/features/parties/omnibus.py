@@ -7,7 +7,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Party
 from p2pledger.market.conditions import holders, instruments, orders, permissions
 from p2pledger.market.conditions.custody import (
@@ -22,6 +21,7 @@ from p2pledger.market.features.parties.sub_accounts import ensure_sub_account, s
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason

@@ -8,8 +8,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
-from p2pledger.engine.ledger.tables import Asset, AssetFlag
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.permissions import (
     ASSET_PAGE,
     Flagging,
@@ -21,7 +20,8 @@ from p2pledger.market.conditions.permissions import (
     require_permission,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
+from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.market.parties import DropPermission, SetPermission
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation

@@ -7,8 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, Party, Table
+from p2pledger.engine.ledger.tables import NOBODY, Party, Table
 from p2pledger.market.conditions import holders, orders, permissions
 from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.lookalikes import (
@@ -33,7 +32,8 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.conditions.restrictions import require_free_to_register
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.holdings.flags import set_account_flag
+from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import (

@@ -11,8 +11,7 @@ from itertools import chain, islice, takewhile
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import NOBODY, Account, AssetFlag, Party, Table
+from p2pledger.engine.ledger.tables import NOBODY, Account, Party, Table
 from p2pledger.market.conditions import orders, permissions
 from p2pledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.market.conditions.omnibus import reallocate, require_unordered, schedule_segregation
@@ -27,10 +26,11 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.market.holdings.flags import asset_flags
+from p2pledger.market.holdings.flags import AssetFlag, asset_flags
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import force
 from p2pledger.market.reading.indexes import is_complete, key_parts
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.parties import AccountKind, Allocate, OpenSubAccount, Tier
 from p2pledger.primitives.names import object_id

@@ -7,8 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag
+from p2pledger.engine.ledger.tables import NOBODY, Asset
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.exemptions import set_blocking_flag
 from p2pledger.market.conditions.money import (
@@ -20,6 +19,8 @@ from p2pledger.market.conditions.money import (
     slot_of,
 )
 from p2pledger.market.conditions.parties import has_role, holder_of
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.money import (
     Attest,

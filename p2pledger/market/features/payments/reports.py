@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from itertools import accumulate, islice
 
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.money import Attestation, Money
 from p2pledger.market.feature import (
     CashFlow,
@@ -17,6 +16,7 @@ from p2pledger.market.features.payments.rules import MOST_AT_ONCE, Payment, queu
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine

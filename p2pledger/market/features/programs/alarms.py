@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.programs.rows import Failing, Waiting, WakeUp, require_program
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, pauses_since
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.stop import resumed_ms, stopped_ms
+from p2pledger.market.rule import BlockContext
 
 
 def wake_up_of(books: Books, program: bytes) -> WakeUp | None:

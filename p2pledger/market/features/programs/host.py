@@ -13,8 +13,7 @@ from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Savepoint
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag, Table
+from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.programs import require_no_program
@@ -37,8 +36,10 @@ from p2pledger.market.features.programs.rows import (
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX

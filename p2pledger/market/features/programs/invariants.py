@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import require_account
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.features.programs.alarms import waiting_key
@@ -22,6 +21,7 @@ from p2pledger.market.features.programs.rows import (
     file_key,
 )
 from p2pledger.market.holdings.due import DueKind, is_scheduled
+from p2pledger.market.rule import require_account
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 
 

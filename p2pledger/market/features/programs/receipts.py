@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import StoredRun
 from p2pledger.market.features.programs.running import RETURNED, Run
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses.programs import events_hash

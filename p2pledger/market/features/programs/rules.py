@@ -9,9 +9,7 @@ from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.gas import MAX_EVENT_BYTES_PER_PARTY
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
-from p2pledger.engine.ledger.tables import Account, AccountFlag, Table
+from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.conditions import orders, permissions
 from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.held import disposable
@@ -38,9 +36,12 @@ from p2pledger.market.features.programs.rows import (
     require_program,
 )
 from p2pledger.market.features.programs.running import BYTE_GAS, CALL_GAS, require_returned, run
+from p2pledger.market.gas import MAX_EVENT_BYTES_PER_PARTY
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from p2pledger import core
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host, HostError
 from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot, file_key, require_program
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.programs import MAX_CODE_BYTES, MAX_DATA_BYTES

@@ -13,8 +13,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.gas import GasBudget, Observer
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.market.conditions.membership import require_may_sign
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.reorganisations import require_none_closed
@@ -23,8 +21,10 @@ from p2pledger.market.features.programs.receipts import runs_in
 from p2pledger.market.features.programs.rows import require_active
 from p2pledger.market.features.programs.rules import RULES
 from p2pledger.market.features.programs.running import run
+from p2pledger.market.gas import GasBudget, Observer
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
+from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.market.programs import (

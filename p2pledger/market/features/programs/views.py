@@ -25,6 +25,7 @@ from p2pledger.market.features.programs.rows import (
     file_key,
     program_of,
 )
+from p2pledger.market.holdings import queries as holding_queries
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
@@ -155,7 +156,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         for key, row in read.books.rows(ProgramRow)
         if read.scope.may_read(key[1:33]) and (not read.subjects or read.subjects & {key[1:33], row.heir})
     }
-    for line in queries.holdings_of_all(read.version, list(heirs)):
+    for line in holding_queries.holdings_of_all(read.version, list(heirs)):
         identifier, heir = line.account, heirs[line.account]
         name = "" if heir else f"program {identifier.hex()[:12]}"
         yield Receivable(heir or identifier, identifier, line.asset, "payments", line.holding.total, name)

@@ -8,7 +8,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.custody import allocated, is_omnibus
@@ -26,6 +25,7 @@ from p2pledger.market.features.recovery.rules import hand_over
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, encumbrances_of
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK, SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace

@@ -21,9 +21,9 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Any, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import RecoveredRow
@@ -33,6 +33,7 @@ from p2pledger.market.conditions.sub_accounts import require_no_sub_account
 from p2pledger.market.features.accounts.key_names import update_key_names
 from p2pledger.market.features.governance.seats import voter_of
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.parties import Role
@@ -352,3 +353,6 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         CancelRecovery: CancelRecoveryRule(),
     }
 )
+
+
+add_released_names(__name__)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pledger.engine.ledger.rule import require_account
 from p2pledger.market.features.recovery.rules import GuardiansChange, RecoveryRow, guardians_of, pending_recovery
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import require_account
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import GuardiansLine, KeyLine, Recovery, RecoveryLine

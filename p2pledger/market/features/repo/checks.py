@@ -5,14 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    require_account,
-    require_asset,
-)
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.orders import OrderRow, name_of, orders_over
@@ -27,6 +21,13 @@ from p2pledger.market.features.repo.rows import (
     opening_legs,
     repos_under,
     require_agreement,
+)
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    require_account,
+    require_asset,
 )
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
@@ -126,3 +127,6 @@ def check_repo(books: Books, block: BlockContext, row: RepoRow, before: RepoRow 
     earlier = {leg.asset: leg.amount for leg in opening_legs(before)} if before else {}
     added = [leg._replace(amount=max(0, leg.amount - earlier.get(leg.asset, 0))) for leg in opening_legs(row)]
     check_trade(books, block, Trade(added, {}, Funding.PREFUNDED if row.is_running else Funding.ON_CREDIT))
+
+
+add_released_names(__name__)

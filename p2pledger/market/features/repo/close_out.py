@@ -22,12 +22,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    Rule,
-    require_asset,
-)
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.bonus_issues import pending_ratio
 from p2pledger.market.conditions.close_out_values import CloseOutValues, Entitlement
@@ -60,6 +54,12 @@ from p2pledger.market.features.repo.rows import (
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    Rule,
+    require_asset,
+)
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

@@ -9,11 +9,8 @@ from collections.abc import Sequence
 from fractions import Fraction
 from functools import cached_property
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-)
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import currency_of
@@ -25,6 +22,10 @@ from p2pledger.market.features.repo.rows import (
     received_under,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+)
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -194,3 +195,6 @@ def margin_needed(prices: Prices, row: AgreementRow, repos: Sequence[RepoRow]) -
     if not prices.is_incomplete:
         return debtor, missing
     return (row.call.short[0], row.total) if row.called else (debtor, 0)
+
+
+add_released_names(__name__)

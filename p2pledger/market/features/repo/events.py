@@ -8,12 +8,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    Rule,
-    require_no_overflow,
-)
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.margin_calls import credit_pledge
 from p2pledger.market.conditions.parties import holder_of
@@ -43,6 +37,12 @@ from p2pledger.market.features.repo.rows import (
     require_agreement,
     require_repo,
     unused_id,
+)
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    Rule,
+    require_no_overflow,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

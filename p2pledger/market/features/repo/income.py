@@ -15,11 +15,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    require_asset,
-)
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
@@ -40,6 +37,10 @@ from p2pledger.market.features.repo.rows import (
     debt_of,
     put_debt,
     repos_under,
+)
+from p2pledger.market.rule import (
+    BlockContext,
+    require_asset,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -181,3 +182,6 @@ def collect_debt(books: Books, block: BlockContext, reference: bytes) -> int:
         debt = replace(debt, delay=delayed(books, block, debt.agreement, debt.delay, failure))
     put_debt(books, debt, retry_ms(calendar, block, debt.delay))
     return 2
+
+
+add_released_names(__name__)

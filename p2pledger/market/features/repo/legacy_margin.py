@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.features.contracts.lateness import is_blocked
 from p2pledger.market.features.repo.cover import Prices, shortfall
 from p2pledger.market.features.repo.deadlines import delayed
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.rows import ON_TIME, AgreementRow, Delay, RepoRow
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 

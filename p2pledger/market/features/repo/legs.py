@@ -16,10 +16,8 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-)
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.gridlock import MAX_STEPS, Candidates, DueStep
 from p2pledger.market.conditions.reorganisations import closed_before
@@ -48,6 +46,9 @@ from p2pledger.market.features.repo.rows import (
     unused_id,
 )
 from p2pledger.market.holdings.due import Due, DueKind, due_key
+from p2pledger.market.rule import (
+    BlockContext,
+)
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -328,3 +329,6 @@ def _postpone(
             put_repo(books, block, replace(row, delay=ON_TIME))
         else:
             put_repo(books, block, row, retry_ms(calendar, block, row.delay))
+
+
+add_released_names(__name__)

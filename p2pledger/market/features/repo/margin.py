@@ -10,10 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-)
 from p2pledger.market.conditions.margin_calls import (
     credit_pledge,
     deadline_on,
@@ -37,6 +35,9 @@ from p2pledger.market.features.repo.rows import (
     debts_under,
     put_agreement,
     require_agreement,
+)
+from p2pledger.market.rule import (
+    BlockContext,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -88,3 +89,6 @@ def _update_calls(books: Books, block: BlockContext, row: AgreementRow, repos: S
     if is_excused:  # The debtor cannot pledge money whatever it does, so the grace period begins again.
         calls = restart_calls(calls, deadline_ms)
     return replace(row.with_calls(calls), untold=prices.missing)
+
+
+add_released_names(__name__)

@@ -7,15 +7,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    Rule,
-    require_account,
-    require_amount,
-    require_asset,
-    require_no_overflow,
-)
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.margin_calls import credit_pledge
@@ -45,6 +36,15 @@ from p2pledger.market.features.repo.rows import (
     repos_under,
     revaluation_ms,
     unused_id,
+)
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    Rule,
+    require_account,
+    require_amount,
+    require_asset,
+    require_no_overflow,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

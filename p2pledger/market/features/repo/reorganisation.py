@@ -13,7 +13,6 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.limits import rescale_usage
 from p2pledger.market.conditions.reorganisations import Change
@@ -33,6 +32,7 @@ from p2pledger.market.features.repo.rows import (
     require_agreement,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

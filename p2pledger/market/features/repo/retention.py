@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import needs_of_action
 from p2pledger.market.conditions.needed import Need
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.repo.rows import DebtRow, RepoRow, repos_under
+from p2pledger.market.rule import BlockContext
 
 
 def _finished_ms(books: Books, key: bytes, row: RepoRow) -> int | None:

@@ -11,10 +11,6 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-)
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.corporate_actions import open_actions_of, require_action
@@ -26,6 +22,10 @@ from p2pledger.market.features.contracts.lateness import lost_by_calls_ms, outag
 from p2pledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.stop import CURE_MS, resumed_ms
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+)
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.deferred import dataclass

@@ -17,8 +17,6 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, truncate_rule_name
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.conditions.restrictions import put_restriction, restriction_of
@@ -41,9 +39,11 @@ from p2pledger.market.features.restrictions.rows import (
     value_of,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.holdings.stop import stopped_ms
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset, truncate_rule_name
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.restrictions import AcceptSale

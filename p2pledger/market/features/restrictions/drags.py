@@ -8,7 +8,6 @@ converts every position at one price, in pages and without a signature. The buye
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_no_overflow
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.certificates import class_of
 from p2pledger.market.conditions.held import disposable
@@ -48,6 +47,7 @@ from p2pledger.market.features.restrictions.sales import (
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_amount, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.restrictions import RestrictedShare, RestrictionRow
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Encumbrancer, Feature, Identified, Retention, View
@@ -26,6 +25,7 @@ from p2pledger.market.features.restrictions.rows import (
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market import restrictions as operations
 from p2pledger.primitives.schema.fields import Account, AssetName, Blob, Reference
 from p2pledger.primitives.text.dates import DAY_MS

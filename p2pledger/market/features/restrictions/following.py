@@ -12,7 +12,6 @@ from math import ceil
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.restrictions import (
     RestrictionRow,
@@ -41,6 +40,7 @@ from p2pledger.market.features.restrictions.rows import (
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, move
+from p2pledger.market.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -6,8 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import require_asset
-from p2pledger.engine.ledger.tables import Asset, AssetFlag
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.restrictions import RestrictedShare, RestrictionRow
 from p2pledger.market.features.restrictions.rows import (
     OpenSale,
@@ -23,6 +22,8 @@ from p2pledger.market.features.restrictions.rows import (
 )
 from p2pledger.market.holdings.buckets import amount_in
 from p2pledger.market.holdings.due import DueKind, is_scheduled
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.market.trading import Side
 
 

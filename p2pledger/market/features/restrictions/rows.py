@@ -15,7 +15,6 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import missing
@@ -24,6 +23,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.restrictions import AcceptSale

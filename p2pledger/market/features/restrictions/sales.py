@@ -15,14 +15,6 @@ from collections.abc import Iterator
 from typing import Any
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import (
-    BlockContext,
-    Refused,
-    require_account,
-    require_amount,
-    require_asset,
-    require_no_overflow,
-)
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.held import disposable
@@ -46,6 +38,14 @@ from p2pledger.market.features.restrictions.rows import (
     require_sale,
     sale_of,
     value_of,
+)
+from p2pledger.market.rule import (
+    BlockContext,
+    Refused,
+    require_account,
+    require_amount,
+    require_asset,
+    require_no_overflow,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

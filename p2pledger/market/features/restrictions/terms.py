@@ -11,8 +11,7 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, Holding, Table, register_of
+from p2pledger.engine.ledger.tables import Holding, Table, register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.bonus_issues import pending_bonus
 from p2pledger.market.conditions.corporate_actions import open_actions_of, require_action
@@ -32,7 +31,8 @@ from p2pledger.market.conditions.restrictions import (
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.market.holdings.buckets import Encumbrance
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind

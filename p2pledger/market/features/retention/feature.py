@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.needed import FirstKept, Needed
 from p2pledger.market.conditions.retired import Cancellation, Horizon, RetiredIds, horizon_day, list_cancellation
@@ -19,6 +18,7 @@ from p2pledger.market.features.settlement.fails.parts import PieceOf
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.readers import Tells
+from p2pledger.market.rule import BlockContext
 
 PAGE_COST: Final = 4
 

@@ -27,7 +27,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import calendar_key
 from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.conditions.parties import holder_of
@@ -56,6 +55,7 @@ from p2pledger.market.features.settlement.rows import (
     split_identifiers,
 )
 from p2pledger.market.reading.indexes import is_complete
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id

@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, Row
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionOf, MarketClaim, OpenAction
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, needs_of_trade
@@ -34,6 +33,7 @@ from p2pledger.market.features.settlement.fails import retention as fails
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.feature import Encumbrancer, Feature, MovementCauses, NotApplicable, Retention, View
 from p2pledger.market.features.rscoin import views
@@ -14,6 +13,7 @@ from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, Redeem
 from p2pledger.market.features.rscoin.rules import RULES
 from p2pledger.market.holdings.buckets import Bucket, amount_in
 from p2pledger.market.reading.readers import Tells
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import Account, AssetName, Number
 

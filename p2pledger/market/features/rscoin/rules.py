@@ -13,7 +13,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.money import require_money
@@ -31,6 +30,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import is_hit, resumed_ms
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.market.rscoin import (

@@ -19,7 +19,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.parties import signer_of
@@ -37,6 +36,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards, move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct

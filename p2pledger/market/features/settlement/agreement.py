@@ -28,9 +28,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -79,6 +79,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext, Refused, require_asset, truncate_rule_name
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
@@ -351,3 +352,6 @@ def close_unmatched(books: Books, block: BlockContext, identifier: bytes, row: I
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.LATE)
     else:
         terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")
+
+
+add_released_names(__name__)

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
 from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.description import describe_instruction
 from p2pledger.market.features.settlement.obstacles import LegRefused
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.reasons import Reason
 
 

@@ -21,9 +21,9 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 

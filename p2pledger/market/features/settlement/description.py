@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.market.conditions.parties import holder_of, side_of
 from p2pledger.market.conditions.trades import Trade, TradeLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.names import AssetKind

@@ -16,7 +16,6 @@ from itertools import chain, islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
@@ -25,6 +24,7 @@ from p2pledger.market.features.settlement.queue.listing import free_units_needed
 from p2pledger.market.features.settlement.queue.rows import WaitByRank
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, require_instruction
 from p2pledger.market.reading.indexes import key_parts
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import LockInstruction
 from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.features.settlement.barred_sides import barred_side
 from p2pledger.market.features.settlement.fails.penalties import note_obstacle
 from p2pledger.market.features.settlement.obstacles import (
@@ -19,6 +18,7 @@ from p2pledger.market.features.settlement.obstacles import (
 from p2pledger.market.features.settlement.queue.listing import enqueue_fail
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, with_due
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 

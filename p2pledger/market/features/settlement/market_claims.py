@@ -21,9 +21,9 @@ from functools import cache, partial
 from itertools import islice
 from typing import ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import (
@@ -50,8 +50,10 @@ from p2pledger.market.features.settlement.former_legs import FormerLeg, forget_f
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow, LegRow
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -291,3 +293,6 @@ def claims_of(books: Books, instruction: bytes = b"") -> Iterator[tuple[bytes, A
     """Yield (action identifier, action, claim) for the open market claims of a trade, or of all trades."""
     for key, claim in books.rows(MarketClaim, MarketClaim.prefix(instruction)):
         yield key[37:69], require_action(books, key[37:69]), claim
+
+
+add_released_names(__name__)

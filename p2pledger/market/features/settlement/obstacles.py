@@ -20,9 +20,9 @@ from types import MappingProxyType
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.rows import IsoReason, leg_rule, participants_of
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason

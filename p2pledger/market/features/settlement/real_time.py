@@ -7,7 +7,6 @@ Real-time settlement has no path of its own. The instruction's ordinary task is 
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import (
     LAST_ATTEMPT_MS,
@@ -17,6 +16,7 @@ from p2pledger.market.conditions.markets import (
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, put_instruction, with_due
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 

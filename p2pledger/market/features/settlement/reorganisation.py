@@ -19,7 +19,6 @@ from math import ceil
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.bonus_issues import claimed_bonus
 from p2pledger.market.conditions.corporate_actions import ActionStatus, MarketClaim, require_action
@@ -55,6 +54,7 @@ from p2pledger.market.features.settlement.transformation import obstacle, transf
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import force
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -24,11 +24,11 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX

@@ -37,10 +37,10 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
@@ -108,9 +108,11 @@ from p2pledger.market.features.settlement.unusual import charge_legs, is_unusual
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Note
 from p2pledger.market.move import force, move
 from p2pledger.market.reading.causes import Original
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -724,3 +726,6 @@ def simulate_settlement(
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {LockInstruction: LockInstructionRule(), Settle: SettleRule()}
 )
+
+
+add_released_names(__name__)

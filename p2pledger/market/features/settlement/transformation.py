@@ -15,7 +15,6 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payable, redeeming_action
 from p2pledger.market.conditions.custody import allocated
@@ -33,6 +32,7 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
+from p2pledger.market.rule import BlockContext, truncate_rule_name
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

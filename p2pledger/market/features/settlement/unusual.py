@@ -9,8 +9,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused, WorkMeter
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.concerns import (
     RULED_ACCOUNT,
@@ -24,7 +22,8 @@ from p2pledger.market.conditions.orders import OrderOver
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key, legs_of, require_instruction
-from p2pledger.market.holdings.flags import asset_flags
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, asset_flags
+from p2pledger.market.rule import Refused, WorkMeter
 from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.reasons import Reason

@@ -26,8 +26,8 @@ from p2pledger.engine.ledger.attestations import current_period as current_perio
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.capacity import compute_block_limits
 from p2pledger.engine.ledger.parameters_in_force import KEYS, CapacityTerms, parameters_and_terms
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass

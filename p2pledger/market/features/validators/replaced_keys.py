@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD, approving_weight
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections.ranking import rerank
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Account, EvidenceRow, Staked, ValidatorsRow
 from p2pledger.market.features.validators.replaced_keys import replacement_of, require_no_replaced_key
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.evidence import Equivocator, EvidenceKind, check_evidence
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -131,3 +132,6 @@ def _is_member(books: Books, engine: str, key: bytes) -> bool:
     if engine == "dpos":
         return books.staked(key) != Staked()
     return books.validators_in_force(0).signer_index(key) is not None
+
+
+add_released_names(__name__)

@@ -14,11 +14,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK, coin_age
 from p2pledger.engine.ledger.elections.ranking import rerank
 from p2pledger.engine.ledger.elections.stake_total import MAX_SLOWDOWN, add_to_total, stake_total
-from p2pledger.engine.ledger.rule import (
+from p2pledger.engine.ledger.tables import Issued, PartRow, Stake, Staked, Table, engine_key
+from p2pledger.market.conditions.orders import NativeFreeze, name_of
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.programs import require_no_program
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import (
     BlockContext,
     Refused,
     require_account,
@@ -26,11 +32,6 @@ from p2pledger.engine.ledger.rule import (
     require_native_balance,
     require_no_overflow,
 )
-from p2pledger.engine.ledger.tables import Issued, PartRow, Stake, Staked, Table, engine_key
-from p2pledger.market.conditions.orders import NativeFreeze, name_of
-from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.conditions.programs import require_no_program
-from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.parameters import FORK_HORIZON
 from p2pledger.primitives.chain.versions import Gate
@@ -213,3 +214,6 @@ class UnstakeRule:
         books.put_native_balance(row.account, free + row.amount)
         if block.spec.engine == "pos" and block.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
             _remember_withdrawal(books, block, operation.stake, row.amount)
+
+
+add_released_names(__name__)

@@ -13,7 +13,6 @@ from dataclasses import fields
 from typing import Any, Final, cast
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.published import Published, PublishedValue
 from p2pledger.market.conditions.reorganisations import Involved, Reorganised, chained_history
@@ -22,6 +21,7 @@ from p2pledger.market.contracts.moments import moment_text
 from p2pledger.market.contracts.running import Contract, Event, State
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.contracts.terms import fix_next, recorded_progress
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.oversight.reports.trail.rows import Change, FieldChange, account_text, written_text
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.versions import Gate

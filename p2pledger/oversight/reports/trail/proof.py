@@ -45,12 +45,12 @@ from p2pledger.engine.ledger.finality import (
     check_finality,
 )
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, read_through
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import retirement_of
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import Refused
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed, marked_heights
 from p2pledger.oversight.reports.trail.replay import Replayed, evidence_of, replay

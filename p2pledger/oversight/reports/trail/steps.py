@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.conditions.parties import holder_of, party_named
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.history.marks import is_bookkeeping
 from p2pledger.market.reading.readers import Reader
+from p2pledger.market.rule import Refused
 from p2pledger.oversight.reports.trail.contracts import Execution, executions_of, readable
 from p2pledger.oversight.reports.trail.rows import Change, account_text, change_of, terms_text
 from p2pledger.oversight.reports.trail.subject import Subject

@@ -10,7 +10,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Asset, Table, holding_key
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.contracts.rows import ContractRow
@@ -22,6 +21,7 @@ from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import contracts_named, instructions_named, is_contract_named
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.similar_names import candidate_parties
+from p2pledger.market.rule import Refused
 from p2pledger.oversight.reports.names import find_assets, find_party
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.successors import successors_of

@@ -14,9 +14,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from p2pledger.engine.ledger.queries import asset_row, holding_of, rows
+from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Holding, Lock, Table
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.holdings.queries import asset_row, holding_of
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import U64_MAX

@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.corporate_actions import ActionRow, Entitled
 from p2pledger.market.features.ballots import views as ballot_views
 from p2pledger.market.features.ballots.results import result_of, threshold_of
 from p2pledger.market.features.ballots.rows import Tally, VoteStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.overview import views
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.overview import views
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock
 from p2pledger.primitives.market.cap_table import (
     AddRecord,

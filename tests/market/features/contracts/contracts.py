@@ -2,10 +2,10 @@
 
 from typing import Any, TypeVar
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.execution import ContractRow
 from p2pledger.market.overview.views import view
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeContract, PublishValue, SecureContract
 from p2pledger.primitives.names import asset_text

@@ -12,7 +12,6 @@ import pytest
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.custody import beneficiaries_of
 from p2pledger.market.contracts.applicability import APPLIED
 from p2pledger.market.contracts.examples import example_of
@@ -20,7 +19,7 @@ from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market.contracts.types import FAMILIES
 from p2pledger.market.features.contracts.execution import ContractRow, ContractStatus
 from p2pledger.market.holdings.buckets import Spot, amount_in
-from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer

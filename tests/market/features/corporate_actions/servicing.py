@@ -2,9 +2,9 @@
 
 from typing import Any, TypeVar
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.overview.views import view
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.orders import Power

@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.features.settlement.views.reports import matched_legs
 from p2pledger.market.holdings.due import Postponed
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.instructions import Affirm, Leg

@@ -14,11 +14,12 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.engine.ledger.tables import AssetFlag, Holding, Table, holding_key
+from p2pledger.engine.ledger.tables import Holding, Table, holding_key
 from p2pledger.market.conditions.corporate_actions import ActionStatus, payment_for
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.corporate_actions.servicing import RULES
 from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding, WithdrawAction

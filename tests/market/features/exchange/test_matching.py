@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import MATCHES_PER_BLOCK
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.features.exchange.order_rules import INCLUDED_MATCHES, MAX_MATCHES
 from p2pledger.market.features.exchange.rows import FinishedOrder, finished_order
+from p2pledger.market.rule import MATCHES_PER_BLOCK
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue

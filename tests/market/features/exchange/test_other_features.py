@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.rule import BlockContext, MatchBudget
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market import agenda
 from p2pledger.market.execution import transition
 from p2pledger.market.features.exchange import views
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.overview import holdings
+from p2pledger.market.rule import BlockContext, MatchBudget
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction

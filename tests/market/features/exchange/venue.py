@@ -2,13 +2,13 @@
 
 from dataclasses import astuple, replace
 
-from p2pledger.engine.ledger.rule import BlockContext, MatchBudget
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.execution import transition
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import finished_order, open_order
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
+from p2pledger.market.rule import BlockContext, MatchBudget
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.trading import (

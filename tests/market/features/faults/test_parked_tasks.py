@@ -3,7 +3,6 @@
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions import corporate_actions
 from p2pledger.market.features.corporate_actions import record_dates
@@ -13,6 +12,7 @@ from p2pledger.market.features.settlement.fails.outages import Outages
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.market.holdings.due import DueKind, Parked, ParkedFor
 from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.changes import SetParameter

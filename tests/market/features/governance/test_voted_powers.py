@@ -238,7 +238,7 @@ def test_only_classified_code_writes_the_rows_that_hold_powers():
         "governance/key_replacement.py",
         "governance/members.py",
         "governance/seats.py",
-        "ledger/rules_in_force.py",
+        "governance/activation.py",
         "parties/registration.py",
         "validators/seats.py",
     }, "a new way to gain a power must obey voted_powers, and stand in the table of powers in governance.md"

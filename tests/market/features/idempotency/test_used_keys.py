@@ -7,7 +7,6 @@ import pytest
 
 from p2pledger import _reference, core
 from p2pledger.engine.application import NotEntitled
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.execution.transition import execute_block, simulate
 from p2pledger.market.features.idempotency.rules import (
@@ -19,6 +18,7 @@ from p2pledger.market.features.idempotency.rules import (
 )
 from p2pledger.market.overview import views
 from p2pledger.market.reading.access import NoView
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.idempotency import MAX_COMPARED, Once, key_digest
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer

@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.instruments import (
     Accreditation,
     InstrumentRow,
@@ -19,6 +17,8 @@ from p2pledger.market.conditions.instruments import (
 )
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.conditions.venues import Venue, is_on, require_on, venues_of
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.errors import BadConfiguration

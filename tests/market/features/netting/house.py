@@ -8,13 +8,13 @@ from copy import copy
 from functools import cache
 from typing import Any, TypeVar
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.features.netting.cycles import Brings, CycleRow, Gives, Phase, Short
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import view
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin

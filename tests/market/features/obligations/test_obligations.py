@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AccountFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.features.obligations import views
 from p2pledger.market.features.obligations.rows import DebtCause, obligation_id
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer

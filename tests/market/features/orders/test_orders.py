@@ -11,9 +11,9 @@ from collections.abc import Callable
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import OrderOver, OrderRow, OrderStatus, orders_over, over_key
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import SetHolderRules

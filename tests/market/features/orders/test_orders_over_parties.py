@@ -6,12 +6,12 @@ from types import ModuleType
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.conditions import orders
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.features.orders import rules as order_rules
 from p2pledger.market.features.orders import seizure as takings
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Affirm, Leg

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.claims import (
     Claim,
     HolderRules,
@@ -14,6 +13,7 @@ from p2pledger.market.conditions.claims import (
     judge,
     topic_key,
 )
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import (

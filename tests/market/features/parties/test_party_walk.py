@@ -16,13 +16,14 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.engine.ledger.tables import Account, AccountFlag, Asset, AssetFlag, Party
+from p2pledger.engine.ledger.tables import Account, Asset, Party
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.custody import is_omnibus
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.conditions.permissions import is_permissioned
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,

@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.permissions import (
     MOST_PERMISSIONS,
@@ -14,6 +12,8 @@ from p2pledger.market.conditions.permissions import (
     permission_key,
     require,
 )
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Pay, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus, SetVenue
 from p2pledger.primitives.market.parties import (

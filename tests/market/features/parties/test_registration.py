@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, Party
+from p2pledger.engine.ledger.tables import NOBODY, Party
 from p2pledger.market.conditions.parties import Owner, accounts_of, has_role, holder_of, party_of, require_party
 from p2pledger.market.features.parties import registration
+from p2pledger.market.holdings.flags import AccountFlag
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.market.parties import (

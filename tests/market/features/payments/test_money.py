@@ -2,9 +2,10 @@
 
 import pytest
 
-from p2pledger.engine.ledger.tables import Asset, AssetFlag
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.money import Attestation, Money, central_bank_of
 from p2pledger.market.features.payments.views import supply_of_money
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.money import (
     Attest,

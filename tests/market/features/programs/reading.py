@@ -1,10 +1,10 @@
 """Reads programs in a ``World``."""
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.programs.rows import Slot
 from p2pledger.market.features.programs.running import Run
 from p2pledger.market.history.report import told
 from p2pledger.market.overview import views
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.responses.programs import ProgramTrace
 from p2pledger.primitives.responses.views import Tasks, unpack

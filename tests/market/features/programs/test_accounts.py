@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.contracts import PublishValue

@@ -14,11 +14,11 @@ from p2pledger.client.programs.compiler import (
     compile_source,
 )
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.gas import GasBudget
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.programs.host import SYSTEM_FUNCTIONS
 from p2pledger.market.features.programs.running import SCAN_GAS
+from p2pledger.market.gas import GasBudget
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.bytecode import LEDGER_FUNCTIONS, Scan, scan_deployment, selectors_of

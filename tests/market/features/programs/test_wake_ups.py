@@ -4,12 +4,12 @@ from copy import copy
 
 import pytest
 
-from p2pledger.engine.ledger.gas import GAS_PER_WORK, MIN_BLOCK_GAS, GasBudget
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.programs import host
 from p2pledger.market.features.programs.alarms import wake_up_of
 from p2pledger.market.features.programs.rows import LastAdmitted
+from p2pledger.market.gas import GAS_PER_WORK, MIN_BLOCK_GAS, GasBudget
+from p2pledger.market.rule import Refused
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.escrow import OpenEscrow

@@ -4,9 +4,9 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.gas import MIN_BLOCK_GAS
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.features.governance.members import set_expelled
+from p2pledger.market.gas import MIN_BLOCK_GAS
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Lock, Pay, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction

@@ -15,10 +15,10 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.queries import holding_of
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.holdings.queries import holding_of
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters

@@ -2,10 +2,10 @@
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.features.settlement.market_claims import MarketClaim
 from p2pledger.market.features.settlement.rows import Settlement, legs_of
 from p2pledger.market.features.settlement.settling import judge_instruction
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market.instructions import Instruct, SetHold
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, reorganise

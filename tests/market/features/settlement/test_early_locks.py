@@ -2,9 +2,9 @@
 
 import pytest
 
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.settlement import early_locks
 from p2pledger.market.features.settlement.settling import LockInstructionRule
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.fails import SetPriority
 from p2pledger.primitives.market.instructions import Affirm, LockInstruction, SetHold
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission

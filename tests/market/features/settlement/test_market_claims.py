@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.corporate_actions import Entitled
 from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, Rounding, WithdrawAction

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.rule import WorkMeter
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.entry.rejections import Rejection
@@ -18,6 +17,7 @@ from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction
 from p2pledger.market.features.settlement.rows import NOVATED, InstructionRow, LegRow
 from p2pledger.market.overview.views import NoView
+from p2pledger.market.rule import WorkMeter
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.work import MAX_EFFORT
 from p2pledger.primitives.market.actions import ActionKind

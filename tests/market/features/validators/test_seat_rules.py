@@ -7,8 +7,9 @@ import pytest
 from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.ledger.elections import poa
 from p2pledger.engine.ledger.elections.dpos import Schedule
-from p2pledger.engine.ledger.queries import account_of, native_balance
+from p2pledger.engine.ledger.queries import native_balance
 from p2pledger.engine.ledger.tables import EvidenceRow, Table, evidence_key
+from p2pledger.market.holdings.queries import account_of
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import SetValidators
 from p2pledger.primitives.chain.validators import Validator

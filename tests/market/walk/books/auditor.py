@@ -19,8 +19,6 @@ from unittest.mock import patch
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market import agenda
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
@@ -31,7 +29,9 @@ from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.history import report
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, Postponed
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.repos import CloseOutRepos

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import claims, permissions
 from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.features.settlement.rows import legs_of
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.instructions import Affirm, Instruct
 
 

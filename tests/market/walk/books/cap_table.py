@@ -6,13 +6,14 @@ from datetime import date, timedelta
 from fractions import Fraction
 from math import ceil, inf
 
-from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
+from p2pledger.engine.ledger.tables import Asset, Holding
 from p2pledger.market.conditions.certificates import ClassRow, EntryRow
 from p2pledger.market.conditions.instruments import instrument_of, is_mirror, split_factor
 from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import (

@@ -12,8 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import AccountFlag, Holding
+from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.conditions.corporate_actions import ActionRow, payable, redeeming_action
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow
 from p2pledger.market.conditions.held import holds_on
@@ -30,6 +29,8 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     Settlement,
 )
+from p2pledger.market.holdings.flags import AccountFlag
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text

@@ -8,10 +8,10 @@ from fractions import Fraction
 from functools import partial
 from typing import TYPE_CHECKING
 
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow, Owed
 from p2pledger.market.features.obligations.rows import DebtCause
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.names import asset_id, asset_text
 from tests.market.walk.books.prices import close_out_price, price_of
 from tests.market.walk.books.records import Task, published

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, replace
 from fractions import Fraction
 
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.features.cap_table import records
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market.cap_table import AddRecord, EndRecord, RecordLeaver, VestRecord
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.cap_table import Grant

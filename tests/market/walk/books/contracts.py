@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.running import State
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
 from p2pledger.market.features.obligations.rows import DebtCause
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import AssetKind, asset_id

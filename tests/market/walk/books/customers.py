@@ -10,12 +10,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag
+from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.custody import Beneficiary
 from p2pledger.market.conditions.parties import SubAccount
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.market.governance import PortAccount, PortHolding

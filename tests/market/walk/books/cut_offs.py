@@ -16,8 +16,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import has_defaulted, market_of, next_cycle_ms
@@ -33,6 +31,8 @@ from p2pledger.market.features.settlement.fails.settings import fail_rules_of
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, participants_of
 from p2pledger.market.features.settlement.settling import attempt_gross
 from p2pledger.market.holdings.due import Due, DueItem, DueKind
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason

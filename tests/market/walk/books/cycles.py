@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, Net, Phase
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from tests.market.walk.books.records import Task, debts_of, name
 
 Position = tuple[bytes, bytes]

@@ -14,16 +14,17 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.exchange import rows
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
     BookPhase,

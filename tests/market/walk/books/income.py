@@ -14,7 +14,7 @@ from fractions import Fraction
 from math import floor
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Holding
+from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of, same_party
@@ -29,6 +29,7 @@ from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding

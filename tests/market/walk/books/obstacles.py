@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.claims import Claim, HolderRules, Trusted
 from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.conditions.membership import is_expelled
@@ -17,6 +16,7 @@ from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.permissions import Permission
 from p2pledger.market.conditions.venues import is_on
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market import credit, governance, instruments, money, orders, parties
 from p2pledger.primitives.market.trading import EnterTradingOrder, SetBook
 from p2pledger.primitives.reasons import Reason

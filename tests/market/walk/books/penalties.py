@@ -12,11 +12,11 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.netting import NettingMode
 from tests.market.walk.books.barred import barred_sides
 from tests.market.walk.books.charges import needed_units

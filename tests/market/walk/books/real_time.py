@@ -10,10 +10,11 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market.instructions import Origin, SetHold
 from tests.market.walk.books.charges import needed_units
 from tests.market.walk.books.records import Block, may_lack, name

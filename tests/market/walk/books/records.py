@@ -9,7 +9,7 @@ from fractions import Fraction
 from typing import Any
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus
@@ -18,6 +18,7 @@ from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.history.report import ChangedRow
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.chain.versions import NEWEST_RULES

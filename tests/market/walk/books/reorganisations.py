@@ -15,8 +15,7 @@ from hashlib import sha256
 from math import ceil
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, Lock
+from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock
 from p2pledger.market.conditions.certificates import ClassRow
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.custody import Beneficiary
@@ -31,7 +30,9 @@ from p2pledger.market.features.settlement.credit.commitments import CommitmentRo
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect

@@ -13,13 +13,13 @@ from functools import partial
 from math import floor
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.obligations.rows import DebtCause
 from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, Delay, RepoRow, RepoStatus
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, RepoKind, agreement_id
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import DAY_MS, HOUR_MS

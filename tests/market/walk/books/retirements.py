@@ -18,13 +18,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market import agenda
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation, Step
 from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.governance.rows import ProposalRow
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.market.actions import AnnounceAction
 from p2pledger.primitives.market.ballots import CallVote

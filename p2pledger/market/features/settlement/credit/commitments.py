@@ -17,8 +17,8 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
@@ -26,6 +26,7 @@ from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -191,3 +192,6 @@ def end_for_order(books: Books, block: BlockContext, reference: bytes) -> None:
     position, row = _named(books, reference)
     position.write(books, _ended(books, row))
     position.give_back(books, block, row, position.units(books, row), Order.code)
+
+
+add_released_names(__name__)

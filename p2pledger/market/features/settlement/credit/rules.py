@@ -7,16 +7,15 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
-from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.limits import LimitRow, limit_key, limit_prefix
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement.credit.commitments import Position, open_position, return_unused
 from p2pledger.market.features.settlement.rows import AffirmationRow, affirmation_key
-from p2pledger.market.holdings.flags import set_account_flag
+from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
 from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit

@@ -24,8 +24,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.limits import KINDS, LimitRow, leg_limit_key, limits_over, require_within
 from p2pledger.market.features.settlement.charges import legs_to_fund, paid_from_proceeds
@@ -44,6 +44,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -444,3 +445,6 @@ def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
                 assert limit is not None, "the state is broken: a trade uses a limit that is not there"
                 books.put(LimitRow, key, _freed(limit, amount))
         _put_use(books, identifier, index, _NO_USE)
+
+
+add_released_names(__name__)

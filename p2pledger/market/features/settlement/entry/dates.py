@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.retired import horizon_day, require_in_window
 from p2pledger.market.features.settlement.matching.late_sides import first_missed, require_present_units
@@ -16,6 +15,7 @@ from p2pledger.market.features.settlement.rows import (
     principal_of,
     require_instruction,
 )
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.calendars import Lateness

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.features.settlement.fails.parts import allocations_of
@@ -24,6 +23,7 @@ from p2pledger.market.features.settlement.rows import (
     waiting_reason,
 )
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
 
 

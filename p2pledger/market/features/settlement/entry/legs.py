@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.programs import require_no_program
@@ -42,6 +42,7 @@ from p2pledger.market.features.settlement.rows import (
     put_instruction,
     settlement_day,
 )
+from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
@@ -144,3 +145,6 @@ def _require_valid_place(books: Books, identifier: bytes, row: InstructionRow) -
         raise Refused(Reason.BAD_LEGS, "only a firm's side in one security names a place of trade")
     if row.venue and not has_role(books, row.venue, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "the place of trade is no venue")
+
+
+add_released_names(__name__)

@@ -8,7 +8,6 @@ from operator import attrgetter
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.indexes import (
@@ -21,6 +20,7 @@ from p2pledger.market.features.settlement.indexes import (
 from p2pledger.market.features.settlement.matching.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.market.reading.indexes import key_parts
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Instruct, Leg, message_salt, own_reference_salt

@@ -11,7 +11,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -82,6 +81,7 @@ from p2pledger.market.features.settlement.rows import (
     split_identifiers,
 )
 from p2pledger.market.features.settlement.unusual import has_unusual_legs, has_unusual_rows
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (

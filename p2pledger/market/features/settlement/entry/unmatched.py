@@ -9,7 +9,6 @@ time to collect its affirmations.
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.settlement.agreement import close_unmatched, terminate
 from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
@@ -20,6 +19,7 @@ from p2pledger.market.features.settlement.rows import (
     with_due,
 )
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.text.dates import DAY_MS
 

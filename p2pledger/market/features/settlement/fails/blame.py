@@ -16,8 +16,7 @@ from typing import ClassVar
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import Payable, unreserved
@@ -29,7 +28,8 @@ from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.rows import LegRow
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
-from p2pledger.market.holdings.flags import asset_flags
+from p2pledger.market.holdings.flags import AssetFlag, asset_flags
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind

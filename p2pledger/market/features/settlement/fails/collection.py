@@ -14,8 +14,8 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.parties import customer_of, holder_of, same_party
@@ -25,6 +25,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.holdings.pacing import SLOT_MS, SLOT_TASKS
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
@@ -168,3 +169,6 @@ def note_payment(books: Books, key: bytes, debt: Debt, penalty: Penalty, amount:
     books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))
     if penalty.paid + amount == penalty.amount:
         books.put(Debt, key, None)
+
+
+add_released_names(__name__)

@@ -10,7 +10,6 @@ from __future__ import annotations
 from itertools import islice
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fails.collection import (
     DEBTS_AT_ONCE,
@@ -24,6 +23,7 @@ from p2pledger.market.features.settlement.fails.pricing import reference_price, 
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.pacing import advance_pass, pass_of, request_pass
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 

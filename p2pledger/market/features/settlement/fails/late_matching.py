@@ -9,7 +9,6 @@ The core leaves such a match to Python (``native/market/queue.c``).
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.features.settlement.fails.outages import first_watched_day
@@ -18,6 +17,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import PenaltyStatu
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of, fail_rules_row
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin, Settle

@@ -19,13 +19,13 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.market.features.settlement.fails.settings import FailRulesRow, fail_rules_of, fail_rules_row, open_day
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, backlog_of, pauses_since
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled, schedule, unschedule
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

@@ -15,8 +15,8 @@ from collections.abc import Iterable, Sequence
 from fractions import Fraction
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
@@ -34,6 +34,7 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import Allocation, part_id
@@ -296,3 +297,6 @@ def write_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Seque
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
     digest = legs_digest((Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs), terms)
     books.put(InstructionRow, identifier, replace(row, leg_count=len(legs), legs_there=len(legs), legs_digest=digest))
+
+
+add_released_names(__name__)

@@ -19,8 +19,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
@@ -59,6 +59,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.pacing import SLOT_MS, free_slot_ms
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
@@ -421,3 +422,6 @@ def _charged(books: Books, block: BlockContext, calendar: CalendarRow, identifie
     if charged.amount:
         note_debt(books, block, calendar.name, identifier, penalty)
     return charged
+
+
+add_released_names(__name__)

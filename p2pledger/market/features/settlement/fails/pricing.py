@@ -7,8 +7,7 @@ from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, instrument_of
+from p2pledger.engine.ledger.tables import instrument_of
 from p2pledger.market.conditions.bonus_issues import bonus_ratio, bonuses_since
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.published import Published
@@ -19,6 +18,8 @@ from p2pledger.market.features.settlement.fails.collection import after_cut_off_
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of
 from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

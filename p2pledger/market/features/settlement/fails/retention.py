@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import MarketClaim, needs_of_action
 from p2pledger.market.conditions.exemptions import PastExemption
@@ -23,6 +22,7 @@ from p2pledger.market.features.settlement.former_legs import former_legs
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS

@@ -7,7 +7,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.engine.ledger.tables import instrument_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
@@ -57,6 +56,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.settling import settle_part
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import (

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.settlement.agreement import statement_of, wait_for_counterpart
 from p2pledger.market.features.settlement.legacy import unordered_index
 from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 

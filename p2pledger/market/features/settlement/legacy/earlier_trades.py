@@ -10,7 +10,6 @@ from itertools import count, islice, product
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import Rekeying, holder_of
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.former_legs import agreed_legs
@@ -27,6 +26,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
 from p2pledger.market.reading.indexes import key_parts
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
 from p2pledger.market.features.settlement.matching.firms import (
     firms_of,
@@ -14,6 +13,7 @@ from p2pledger.market.features.settlement.matching.firms import (
 )
 from p2pledger.market.features.settlement.matching.terms import sorted_numbers
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 

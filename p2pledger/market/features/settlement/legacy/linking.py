@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.entry.holds import pass_holds
 from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
@@ -35,6 +34,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     with_due,
 )
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.features.settlement.agreement import (
     require_able_to_trade,
     statement_of,
@@ -41,6 +40,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     require_instruction,
 )
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace

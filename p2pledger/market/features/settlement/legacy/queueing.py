@@ -11,8 +11,6 @@ from math import ceil
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_netted
@@ -41,6 +39,8 @@ from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.queue.turns import after_cycle_ms
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.flags import AssetFlag
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason

@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import islice
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.legacy.queueing import may_settle_gross
@@ -22,6 +21,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, p
 from p2pledger.market.features.settlement.settling import settle_instruction
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason

@@ -18,7 +18,6 @@ from typing import ClassVar, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.legacy.waiting import (
     Blocked,
@@ -30,6 +29,7 @@ from p2pledger.market.features.settlement.legacy.waiting import (
 from p2pledger.market.features.settlement.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import Rekeying, holder_of
 from p2pledger.market.features.settlement.agreement import (
     carry,
@@ -43,6 +42,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     require_participant,
 )
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason

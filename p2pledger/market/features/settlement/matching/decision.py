@@ -31,7 +31,6 @@ from enum import Enum, auto
 from operator import itemgetter
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
@@ -50,6 +49,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 )
 from p2pledger.market.features.settlement.record import TradeId, TradeRecord, firm_of, load_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Origin

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.limits import LimitRow, limits_over
 from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.conditions.parties import holder_of
@@ -30,6 +29,7 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import LimitKind

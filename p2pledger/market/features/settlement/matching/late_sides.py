@@ -10,11 +10,11 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions.reorganisations import Change, timed_changes
 from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.market.features.settlement.transformation import obstacle, transform
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import U64_MAX

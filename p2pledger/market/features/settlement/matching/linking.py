@@ -6,7 +6,6 @@ A linked side follows its trade as the second half of a pair does, and settles n
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.features.settlement.added_charges import add_charges
 from p2pledger.market.features.settlement.agreement import is_live, require_able_to_trade
 from p2pledger.market.features.settlement.credit.usage import use_limits
@@ -50,6 +49,7 @@ from p2pledger.market.features.settlement.rows import (
     with_due,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace

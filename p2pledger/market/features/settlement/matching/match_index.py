@@ -27,7 +27,6 @@ from itertools import islice, product
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, WorkMeter
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.matching.terms import (
     MATCHING_FIELDS,
@@ -38,6 +37,7 @@ from p2pledger.market.features.settlement.matching.terms import (
 )
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, WorkMeter
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

@@ -21,7 +21,6 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.agreement import statement_of
@@ -30,6 +29,7 @@ from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, Processing, legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass

@@ -6,7 +6,6 @@ The core does the same (``native/market/firms.c`` and ``instruction_entry.c``): 
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import customer_of
 from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
@@ -20,6 +19,7 @@ from p2pledger.market.features.settlement.matching.firms import (
 from p2pledger.market.features.settlement.matching.terms import corresponding_legs
 from p2pledger.market.features.settlement.record import TradeRecord
 from p2pledger.market.features.settlement.rows import InstructionRow, require_participant
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 

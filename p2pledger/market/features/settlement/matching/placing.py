@@ -12,7 +12,6 @@ from contextlib import suppress
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import Rekeying, holder_of, signer_of
 from p2pledger.market.features.settlement.added_charges import require_permitted_charges
@@ -54,6 +53,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.unusual import has_unusual_rows
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused, truncate_rule_name
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import IN_DOUBT

@@ -13,7 +13,6 @@ from itertools import groupby, islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, WorkMeter
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
@@ -40,6 +39,7 @@ from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import key_parts
+from p2pledger.market.rule import BlockContext, Refused, WorkMeter
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SCHEDULED_TASK_WORK
 from p2pledger.primitives.codec import U64_MAX

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.features.settlement.agreement import names_defaulter, statement_of
 from p2pledger.market.features.settlement.legacy.joining import join
@@ -18,6 +17,7 @@ from p2pledger.market.features.settlement.matching.terms import MOST_COUNTERPART
 from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.rows import BEING_REGISTERED, InstructionRow, Matched, require_instruction
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.reasons import Reason
 

@@ -20,7 +20,6 @@ from typing import Annotated, ClassVar, Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
 from p2pledger.market.conditions.parties import KeyedAccount, holder_of, party_of
 from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
@@ -29,6 +28,7 @@ from p2pledger.market.features.settlement.charges import label_charges, principa
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass

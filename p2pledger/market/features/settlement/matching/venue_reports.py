@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.features.settlement.added_charges import (
     add_charges,
     note_replacements,
@@ -78,6 +77,7 @@ from p2pledger.market.features.settlement.rows import (
     with_due,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason

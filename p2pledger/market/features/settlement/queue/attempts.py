@@ -10,7 +10,6 @@ from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_netted, market_of
@@ -38,6 +37,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, r
 from p2pledger.market.features.settlement.settling import attempt_gross, fail_after_part
 from p2pledger.market.holdings.due import DueKind, unschedule
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode

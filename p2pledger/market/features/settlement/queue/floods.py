@@ -16,7 +16,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted
@@ -45,6 +44,7 @@ from p2pledger.market.features.settlement.queue.turns import put_queue
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.gridlock import Candidates, DueStep, covered_steps, gather_steps, usable_units
 from p2pledger.market.conditions.money import require_not_held
@@ -38,6 +37,7 @@ from p2pledger.market.features.settlement.settling import as_locked, judge_instr
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -21,8 +21,7 @@ from math import ceil
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import is_netted
@@ -61,7 +60,9 @@ from p2pledger.market.features.settlement.queue.turns import (
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.pacing import free_slot_ms
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -15,7 +15,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.settings import open_day
@@ -37,6 +36,7 @@ from p2pledger.market.features.settlement.queue.rows import (
 from p2pledger.market.features.settlement.queue.stopped import debited_holdings, is_short_for_stopped
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.holdings.pacing import PAGE_ROWS
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
 
 UNPACED_PARTS: Final = 16

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, enqueue
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
 from p2pledger.market.features.settlement.rows import legs_of, principal_of, require_revocable
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import SetPriority
 from p2pledger.primitives.reasons import Reason

@@ -14,7 +14,6 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.features.settlement.credit.usage import committed_to
@@ -50,6 +49,7 @@ from p2pledger.market.features.settlement.queue.turns import (
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 

@@ -14,7 +14,6 @@ from itertools import islice, takewhile
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, enqueue
 from p2pledger.market.features.settlement.queue.rows import (
@@ -29,6 +28,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.holdings.pacing import PAGE_ROWS, pass_of
+from p2pledger.market.rule import BlockContext
 
 RECHECK_MS: Final = 60_000
 """A rule may also end by time alone, so the start of each minute counts as a change."""

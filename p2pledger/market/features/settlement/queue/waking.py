@@ -11,7 +11,6 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fails.blame import CutOffBalance, copy_balance, reclaimed_holdings
@@ -33,6 +32,7 @@ from p2pledger.market.features.settlement.queue.turns import is_contended, wake_
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import Pass, advance_pass, pass_of, request_pass, request_urgent_pass
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 

@@ -10,7 +10,6 @@ from collections.abc import Sequence, Set
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import require_not_retired
@@ -37,6 +36,7 @@ from p2pledger.market.features.settlement.views.own_references import (
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.frozen_records import replace

@@ -21,7 +21,6 @@ from itertools import takewhile
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.features.settlement.entry.repeats import Repeated
 from p2pledger.market.features.settlement.entry.rules import RULES
@@ -30,6 +29,7 @@ from p2pledger.market.features.settlement.views.instruction_views import concern
 from p2pledger.market.features.settlement.views.places import place_status
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, operations_of
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import Instruct, Origin

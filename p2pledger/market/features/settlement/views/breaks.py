@@ -7,7 +7,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.charges import charges_of, label_charges, principal_legs
@@ -37,6 +36,7 @@ from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import page_of
 from p2pledger.market.reading.days import calendar_of
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
@@ -13,6 +12,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, Matched, p
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import Origin

@@ -21,7 +21,6 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import Final
 
-from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.features.settlement.agreement import statement_of
@@ -54,6 +53,7 @@ from p2pledger.market.features.settlement.views.break_pairing import Counterpart
 from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.views import ShortLine, SideLine

@@ -11,9 +11,9 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.gas import GasBudget
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.tables import Account, Asset
+from p2pledger.market.gas import GasBudget
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
