@@ -295,6 +295,7 @@ def rows_of(records: Sequence[Mapping[str, Any]]) -> list[Row]:
         for ratio, figure in ("ratio", "p50_ms"), ("mean_ratio", "mean_ms"):
             own_ms, peer_ms = ours.get(figure), row[figure]
             has_ratio = isinstance(own_ms, float) and isinstance(peer_ms, float)
+            has_ratio = has_ratio and not row["overloaded"] and not ours["overloaded"]
             row[ratio] = round(own_ms / peer_ms, 3) if has_ratio else None
     return [dict(zip(("network", "arrivals", "system"), key, strict=True)) | row for key, row in rows.items()]
 
@@ -355,7 +356,7 @@ def print_rows(rows: Sequence[Row]) -> None:
 
 def notes_of(rows: Sequence[Row]) -> Iterator[str]:
     if any(row["overloaded"] for row in rows):
-        yield "A system with * was overloaded: its latency grows with the length of the run."
+        yield "A system with * was overloaded: its latency grows with the length of the run, so it has no ratio."
     intervals = {row["network"]: row["settings"]["block_interval_ms"] for row in rows if row["system"] == OURS}
     if intervals:
         listed = ", ".join(f"{interval_ms} ms ({network})" for network, interval_ms in intervals.items())

@@ -86,15 +86,15 @@ def test_tables_show_ratios_and_overloaded_peers(script, tmp_path, capsys):
     systems |= {"commonware": fake_system(50), "CometBFT": fake_system(200, 100)}
     turns = turns_of(script, "--networks loopback continents --arrivals 100")
     rows = script.rows_of(script.measure(turns, systems, tmp_path / "runs.jsonl", {}))
-    assert [row["ratio"] for row in rows] == [None, 0.5, 2.0, None, None, 2.0, None]
+    assert [row["ratio"] for row in rows] == [None, None, 2.0, None, None, 2.0, None]
     assert [row["mean_ratio"] for row in rows] == [None, None, 2.0, None, None, 2.0, None]
     assert script.markdown_of(rows).splitlines() == [
         "| network | trades/s | p2pledger | release | commonware | CometBFT |",
         "|---|--:|--:|--:|--:|--:|",
-        "| loopback | 100 | 0.1 ms | 0.2 ms* (0.50) | 0.1 ms (2.00) | > 10000 ms* |",
+        "| loopback | 100 | 0.1 ms | 0.2 ms* | 0.1 ms (2.00) | > 10000 ms* |",
         "| three continents | 100 | 0.1 ms |  | 0.1 ms (2.00) | > 10000 ms* |",
         "",
-        "A system with * was overloaded: its latency grows with the length of the run.",
+        "A system with * was overloaded: its latency grows with the length of the run, so it has no ratio.",
         "p2pledger has its default settings, with a block interval of 5 ms (loopback), 20 ms (three continents).",
         "At worst, the relay used 0.10 cores, and added 0.02 ms to a delay at the median and 0.30 ms at p99.",
     ]
