@@ -73,6 +73,8 @@ _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
 _OUTCOME_TIMEOUT_S: Final = 10.0
 """A transaction without an outcome after this time is resubmitted."""
+_SHARED_WAIT_S: Final = 0.25
+"""How long concurrent calls wait for their outcomes as one. After that, each waits alone and watches the node."""
 _ACCEPTED_REASONS: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE, *TRIAL_REASONS)
 """The submission codes after which the node will report the transaction's outcome."""
 _UNRECORDED_REASONS: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE, *TRIAL_REASONS)
@@ -149,6 +151,7 @@ class TransactionIntent:
 class _QueuedTransaction:
     """A call's transaction that waits for a shared submission."""
 
+    id: bytes
     signed: bytes
     times_restored: int
     is_abandoned: bool = False
@@ -171,7 +174,9 @@ class ReliableSubmitter(Submissions):
         self._outcome_search = OutcomeSearch(self, lambda: self.unfinished)
         self._running_calls = 0
         self._signing_batcher = Batcher(self, self._sign_batch, max_items=256, max_in_flight=1)
-        self._submission_batcher = Batcher(self, self._submit_batch, max_items=64, max_in_flight=8)
+        self._submission_batcher = Batcher(
+            self, self._submit_batch, max_items=64, max_in_flight=8, linger=self._wait_together
+        )
         self._admission_window = SendWindow()
         """The send window for transactions that the node has not yet accepted or refused."""
         self._deferral_window = SendWindow(MIN_WINDOW)
@@ -678,9 +683,9 @@ class ReliableSubmitter(Submissions):
         window.release(count, accepted=len(submission.codes) - busy, refused=busy, pause_ms=pause_ms)
         return submission
 
-    async def _submit_shared(self, signed: bytes, times_restored: int) -> Submission:
+    async def _submit_shared(self, identifier: bytes, signed: bytes, times_restored: int) -> Submission:
         """Submit a transaction together with those of other calls, unless this call is cancelled first."""
-        queued = _QueuedTransaction(signed, times_restored)
+        queued = _QueuedTransaction(identifier, signed, times_restored)
         try:
             return (await self._submission_batcher.run([queued], len(signed)))[0]
         finally:
@@ -699,6 +704,12 @@ class ReliableSubmitter(Submissions):
         codes = dict(zip(sent, submission.codes, strict=False))
         answers = {code: Submission((code,), submission.retry_after_ms) for code in {*submission.codes, Reason.BUSY}}
         return [answers[codes.get(at, Reason.BUSY)] for at in range(len(items))]
+
+    async def _wait_together(self, items: list[_QueuedTransaction], submissions: Sequence[Submission]) -> None:
+        """Wait briefly for the block of a shared submission, if the node has accepted all of it."""
+        if not any(submission.codes[0] for submission in submissions):
+            with trio.move_on_after(_SHARED_WAIT_S):
+                await self._wait_for_outcomes({item.id for item in items}, {}, len(items))
 
     async def _resubmit_deferred(self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome]) -> None:
         """Resubmit the transactions that met a full block, as far as the window has room."""
@@ -732,7 +743,7 @@ class ReliableSubmitter(Submissions):
             if is_urgent:
                 submission = await self.submit(data)
             elif len(transactions) == 1:
-                submission = await self._submit_shared(data[0], times_restored)
+                submission = await self._submit_shared(part[0], data[0], times_restored)
             else:
                 submission = await self._submit_throttled(data, times_restored)
             if not any(submission.codes):  # The node has accepted all.

@@ -163,6 +163,8 @@ class Submissions(SharedReads):
         self._unsent: dict[bytes, OutboxEntry] = {}
         """The transactions that this client has signed and never submitted, by their signed bytes."""
         self._outcomes_arrived = trio.Event()
+        self._waiting_calls = 0
+        """The number of calls that have begun to wait for that event."""
         self._settlement_streams: list[Settlements] = []
         self._progress_streams: list[ProgressStream] = []
 
@@ -271,16 +273,20 @@ class Submissions(SharedReads):
             hint="Give it more time" if why else "They may still become final: look them up",
         )
 
-    async def _wait_for_outcomes(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
-        """Move outcomes from ``missing`` to ``found`` as the node reports them, until none is missing."""
+    async def _wait_for_outcomes(self, missing: set[bytes], found: dict[bytes, Outcome], calls: int = 1) -> None:
+        """Move outcomes from ``missing`` to ``found`` as the node reports them, until none is missing.
+
+        On behalf of several ``calls``, it returns at the first outcome, so that no call waits for another's.
+        """
         session = self._submission_session or self._session  # A read may have moved the client since.
         while True:
             self._collect_outcomes(missing, found)
-            if not missing:
+            if not missing or (found and calls > 1):
                 return
             if self._is_lost or session is not self._session:
                 raise session_end_error(session)
-            turn = min(self._outcomes_arrived.statistics().tasks_waiting // _WAKE_BATCH_SIZE, _MAX_WAKE_DELAY_STEPS)
+            turn = min(self._waiting_calls // _WAKE_BATCH_SIZE, _MAX_WAKE_DELAY_STEPS)
+            self._waiting_calls += calls
             await self._outcomes_arrived.wait()
             for _ in range(turn):
                 await trio.lowlevel.checkpoint()
@@ -321,8 +327,11 @@ class Submissions(SharedReads):
         for stream in streams:
             stream.end()
         self._settlement_streams, self._progress_streams = [], []
+        self._wake_waiting_calls()
+
+    def _wake_waiting_calls(self) -> None:
         self._outcomes_arrived.set()
-        self._outcomes_arrived = trio.Event()
+        self._outcomes_arrived, self._waiting_calls = trio.Event(), 0
 
     def _handle_notification(self, message: Message) -> bool:
         match message:
@@ -351,8 +360,7 @@ class Submissions(SharedReads):
             oldest = self._unread_messages.popleft()
             self._unread_count -= len(oldest.ids) // 32
             self._mark_evicted(oldest.height)
-        self._outcomes_arrived.set()
-        self._outcomes_arrived = trio.Event()
+        self._wake_waiting_calls()
         for settlements in self._settlement_streams:
             settlements.put(message)
         for progressions in self._progress_streams:

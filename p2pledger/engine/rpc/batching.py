@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, Generic, TypeVar
 
 import trio
@@ -47,6 +48,9 @@ class Batcher(Generic[_Item, _Result]):
     """Combines calls into requests.
 
     ``send`` returns a result for each item, and runs in a task that no caller can cancel.
+
+    The callers of a shared request also wait for ``linger``, if they would all wait for the same event next. That saves
+    each a wake-up. It gets the items and their results, and does not count as a request in flight.
     """
 
     def __init__(
@@ -56,8 +60,9 @@ class Batcher(Generic[_Item, _Result]):
         *,
         max_items: int,
         max_in_flight: int,
+        linger: Callable[[list[_Item], Sequence[_Result]], Awaitable[None]] | None = None,
     ) -> None:
-        self._connection, self._send = connection, send
+        self._connection, self._send, self._linger = connection, send, linger
         self._max_items, self._max_in_flight = max_items, max_in_flight
         self._queue: deque[_Call[_Item, _Result]] = deque()
         self._queue_waiters = trio.lowlevel.ParkingLot()
@@ -103,14 +108,18 @@ class Batcher(Generic[_Item, _Result]):
         calls: list[_Call[_Item, _Result]] = []
         try:
             while calls := self._pop_batch():
+                items = [item for call in calls for item in call.items]
                 try:
-                    results, at = await self._send([item for call in calls for item in call.items]), 0
+                    results, at = await self._send(items), 0
                 except Exception as error:  # It belongs to the callers.
                     for call in calls:
                         call.results = error
                 else:
                     for call in calls:
                         call.results, at = results[at : at + len(call.items)], at + len(call.items)
+                    if self._linger and len(calls) > 1:
+                        if self._connection.start_task(partial(_wake_after, calls, self._linger, items, results)):
+                            continue
                 for call in calls:
                     call.wake()
         finally:  # Calls are left only if the connection is closing.
@@ -119,3 +128,19 @@ class Batcher(Generic[_Item, _Result]):
                 call.wake()
             self._queue.clear()
             self._queue_waiters.unpark_all()
+
+
+async def _wake_after(
+    calls: Sequence[_Call[_Item, _Result]],
+    linger: Callable[[list[_Item], Sequence[_Result]], Awaitable[None]],
+    items: list[_Item],
+    results: Sequence[_Result],
+) -> None:
+    try:
+        await linger(items, results)
+    except Exception as error:  # It belongs to the callers.
+        for call in calls:
+            call.results = error
+    finally:
+        for call in calls:
+            call.wake()
