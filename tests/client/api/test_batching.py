@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 import p2pledger
 from p2pledger import Ledger, Reason, Transfer, asset_id
@@ -21,6 +22,48 @@ from tests.polling import await_until
 
 def trade(ledger, seller="broker-1", buyer="broker-2", **more):
     return ledger.trade(seller, buyer, BOND, 1, price=f"1.00 {CASH}", **more)
+
+
+class FakeConnection:
+    def __init__(self, nursery):
+        self._nursery = nursery
+
+    def check_loop(self):
+        pass
+
+    def start_task(self, work):
+        self._nursery.start_soon(work)
+        return True
+
+
+@pytest.mark.parametrize("failure", [None, OSError("lost")])
+async def test_the_callers_of_a_shared_request_linger_together_and_hold_up_no_other(nursery, failure):
+    lingered, results, arrived = [], {}, trio.Event()
+
+    async def double(items):
+        return [2 * item for item in items]
+
+    async def linger(items, answers):
+        lingered.append(sorted(zip(items, answers, strict=True)))
+        await arrived.wait()
+        if failure:
+            raise failure
+
+    async def call(item):
+        try:
+            [results[item]] = await batcher.run([item], 0)
+        except OSError as error:
+            results[item] = error
+
+    batcher = batching.Batcher(FakeConnection(nursery), double, max_items=8, max_in_flight=1, linger=linger)
+    for item in (1, 2):
+        nursery.start_soon(call, item)
+    await wait_all_tasks_blocked()
+    await call(3)
+    assert (lingered, results) == ([[(1, 2), (2, 4)]], {3: 6})
+    arrived.set()
+    await wait_all_tasks_blocked()
+    assert results == {1: failure or 2, 2: failure or 4, 3: 6}
 
 
 @pytest.mark.slow
