@@ -263,11 +263,12 @@ def market(side: Side, rate: int, investors: int, plan: Mapping[str, Any], *, se
 
 
 def market_figures(run: Mapping[str, Any]) -> Figures:
-    """The first validator has the index. CPU times are for each transaction that settled."""
+    """The first validator has the index, and derives its history. CPU times are for each transaction that settled."""
     if not (settled_per_s := run["committed_per_s"]):
         raise P2PLedgerError("no transaction settled in time", code=FELL_BEHIND)
     first, *others = [node["cpu_s"] / node["wall_s"] for node in run["nodes"]]
     cores = {**run["cores"], "validator with the index": first, "other validators": median(others)}
+    cores["all processes"] = sum(run["cores"].values()) + first + sum(others)
     figures = sustained_figures(run) | {"index lag (s)": final_lag_s(run["index_lags"], run["plan"]["seconds"])}
     return figures | {f"CPU of {name} (us)": 1e6 * used / settled_per_s for name, used in cores.items()}
 
