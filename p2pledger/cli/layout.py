@@ -336,6 +336,9 @@ _NETWORK: Final = _group(
     "Found and govern a network; inspect blocks and forks.",
     _group("genesis", "Found a network with other institutions.", target="operating.genesis:app", was="genesis"),
     _moved("rulebook", "Print the rules in force, or their history.", "governance.rulebook:rulebook"),
+    Entry(
+        "definitions", "Propose ISO 20022 and FIX definitions for the rulebook.", "governance.definitions:definitions"
+    ),
     _group(
         "proposal", "Change members, validators and rules by vote.", target="governance.proposals:app", was="proposal"
     ),

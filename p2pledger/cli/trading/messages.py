@@ -6,10 +6,10 @@ import os
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -18,12 +18,13 @@ from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.report_options import CsvOption, one_format, plain, print_lines
 from p2pledger.cli.shared.views import AtOption, WhoArgument, asked_at
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
+    from p2pledger.primitives.market.definitions import Definition
     from p2pledger.services.iso20022.answering import Answers
     from p2pledger.services.iso20022.entering import Processed
     from p2pledger.services.iso20022.inbox import Inbox, Message
@@ -33,6 +34,8 @@ __all__ = ["app"]
 app = typer.Typer(help="Receive and write ISO 20022 messages.", no_args_is_help=True)
 out_app = typer.Typer(help="Write advices, confirmations and statements.", no_args_is_help=True)
 app.add_typer(out_app, name="out")
+
+_ASK_VOTE_S: Final = 5.0
 
 MemberOption = Annotated[
     str, typer.Option("--as", metavar="NAME", help="Act as this member, using only its key and its messages.")
@@ -70,6 +73,28 @@ class _Mailbox:
         if not self.may_see(message):
             raise InvalidInput(f"message {number} does not belong to {self.member}", code="not_entitled")
         return message
+
+    @property
+    def _definitions_file(self) -> Path:
+        return self.inbox.path.with_suffix(".definitions")
+
+    def recall_definitions(self) -> tuple[Definition, ...]:
+        """Return the rulebook's definitions as last read."""
+        from p2pledger.primitives.market.definitions import ISO20022_BYLAW, read_definitions
+
+        path = self._definitions_file
+        return read_definitions(ISO20022_BYLAW, path.read_text("ascii", "replace")) if path.exists() else ()
+
+    async def refresh_definitions(self, client: Client) -> tuple[Definition, ...]:
+        """Return the rulebook's definitions, and keep them for the rejections that are written while no node answers."""
+        from p2pledger.engine.storage.files import write_durably
+        from p2pledger.primitives.market.definitions import ISO20022_BYLAW
+        from p2pledger.services.definitions import fetch_definitions
+
+        voted = await fetch_definitions(client, ISO20022_BYLAW)
+        if voted != self.recall_definitions():
+            write_durably(self._definitions_file, "\n".join(map(str, voted)).encode())
+        return voted
 
 
 @contextmanager
@@ -143,6 +168,7 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
             if box.member:
                 own = await remote.keypairs(client, [box.member])
                 keys = {name: key for name, key in keys.items() if key in own}
+            await box.refresh_definitions(client)
             gateway = await Gateway.open(client, box.inbox, settings, keys)
             await gateway.process_all(numbers, report)
 
@@ -316,6 +342,7 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str
             names = await known_names(client, remote)
             spelling = None if who in names.accounts else translated(settings.accounts, who)
             account = account_named_by(names, settings.accounts.get(who, spelling or who)) if who else b""
+            settings = replace(settings, voted=await box.refresh_definitions(client))
             answers = Answers(
                 asked, box.inbox, await settings.with_ledger_face_values(asked), names, box.may_see, remote.ahead_ms()
             )
@@ -351,9 +378,17 @@ def write_rejection(
     \b
     Example: p2pledger message out rejection 3
     """
+    import trio
+
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.services.iso20022.incoming import cancellation_in
     from p2pledger.services.iso20022.outgoing import cancellation_advice, rejection
     from p2pledger.services.iso20022.settings import Settings
+
+    async def refresh(box: _Mailbox) -> None:
+        with suppress(P2PLedgerError), trio.move_on_after(_ASK_VOTE_S):  # A rejection needs no node.
+            async with RemoteNetwork(directory).connect(member) as client:
+                await box.refresh_definitions(client)
 
     with _mailbox(directory, member) as box:
         message, request = box.get(number), cancellation_in(box.inbox.body(number))
@@ -361,7 +396,8 @@ def write_rejection(
         answer = f"cancellation {number}" if request else f"status {message.instruction.hex()[:16]}"
         hint = f"Write its status: p2pledger message out {answer}"
         raise InvalidInput(f"message {number} has already been entered on the ledger", hint=hint, code="not_open")
-    settings = Settings.load(directory)
+    trio.run(refresh, box)
+    settings = replace(Settings.load(directory), voted=box.recall_definitions())
     _write(cancellation_advice(message, request, None, settings) if request else rejection(message, settings), out)
 
 

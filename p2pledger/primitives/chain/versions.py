@@ -212,6 +212,8 @@ class Gate(Enum):
 
     APPLICATIONS = 9, "A genesis can name a Python application, which the validators run and a vote can upgrade."
 
+    MESSAGE_DEFINITIONS = 9, "A bylaw that names ISO 20022 or FIX definitions must be well formed."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

@@ -31,6 +31,8 @@ from p2pledger.services.fix.message import (
 FIX44: Final = "FIX.4.4"
 FIXT11: Final = "FIXT.1.1"
 """The BeginString of FIX 5.0 SP2."""
+FIX50SP2: Final = "FIX.5.0SP2"
+"""The name of its application messages among the rulebook's definitions."""
 
 _COUNT: Final = re.compile(r"0{0,32}[0-9]{1,18}").fullmatch
 _ZONED_TIME: Final = r"([01][0-9]|2[0-3]):[0-5][0-9](:([0-5][0-9]|60)(\.[0-9]{3,12})?)?(Z|[+-][01][0-9](:[0-5][0-9])?)?"

@@ -6,13 +6,15 @@ declaration is refused, so it can neither define entities nor name other files.
 
 from __future__ import annotations
 
+from hashlib import sha256
 from pathlib import Path
 from typing import Final, NoReturn
 from xml.etree.ElementTree import Element, TreeBuilder
 from xml.parsers.expat import ExpatError, ParserCreate
 
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.services.fix.dictionary import FIX44, FIXT11, Dictionary, Field, Layout, define_field
+from p2pledger.primitives.market.definitions import Definition
+from p2pledger.services.fix.dictionary import FIX44, FIX50SP2, FIXT11, Dictionary, Field, Layout, define_field
 from p2pledger.services.fix.message import ADMIN_TYPES
 from p2pledger.services.fix.standard import standard_dictionary
 
@@ -28,36 +30,53 @@ def read_dictionary(path: Path, transport: Path | None = None) -> Dictionary:
     For 5.0 SP2, ``transport`` names the FIXT.1.1 file with the header and session messages; by default they are the
     built-in ones.
     """
+    return read_dictionary_files(path, transport)[0]
+
+
+def identify_dictionary(path: Path) -> Definition:
+    """Return a dictionary's version and hash, as the rulebook names it. Raises BadConfiguration."""
+    file = _File(path)
+    if file.version != FIXT11:
+        read_dictionary(path)
+    return file.definition
+
+
+def read_dictionary_files(path: Path, transport: Path | None = None) -> tuple[Dictionary, tuple[Definition, ...]]:
+    """Like ``read_dictionary``, but also return the version and hash of each file as it was read."""
     application = _File(path)
+    definitions = [application.definition]
     if application.version not in ("FIX.4.4", "FIX.5.0"):
         application.refuse(f"it is for {application.version}, not FIX 4.4 or 5.0 SP2")
     own = application.dictionary()
     if application.version == FIX44:
         if transport is not None:
             application.refuse("FIX 4.4 has no separate transport dictionary")
-        return application.checked(own)
+        return application.checked(own), tuple(definitions)
     session = standard_dictionary(FIXT11)
     if transport is not None:
         file = _File(transport)
         if file.version != FIXT11:
             file.refuse(f"it is for {file.version}, not {FIXT11}")
         session = file.checked(file.dictionary())
+        definitions.append(file.definition)
     admin = {kind: layout for kind, layout in session.messages.items() if kind in ADMIN_TYPES or transport}
-    return session._replace(
+    dictionary = session._replace(
         messages={**own.messages, **admin},
         fields={**session.fields, **own.fields},
         data_fields={**session.data_fields, **own.data_fields},
         is_tolerant=False,
     )
+    return dictionary, tuple(definitions)
 
 
 class _File:
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._root = self._parse()
+        self._root, digest = self._parse()
         self.version = ".".join(
             self._root.get(name, default) for name, default in (("type", "FIX"), ("major", "?"), ("minor", "?"))
         )
+        self.definition = Definition(FIX50SP2 if self.version == "FIX.5.0" else self.version, digest)
         self._tags: dict[str, int] = {}
         self._fields: dict[int, Field] = {}
         self._data_fields: dict[int, int] = {}
@@ -69,7 +88,8 @@ class _File:
     def refuse(self, why: str) -> NoReturn:
         raise BadConfiguration("the FIX dictionary cannot be used", where=str(self._path), why=why)
 
-    def _parse(self) -> Element:
+    def _parse(self) -> tuple[Element, str]:
+        """Return the root element, and the SHA-256 of the file."""
         builder, parser = TreeBuilder(), ParserCreate()
         parser.StartElementHandler, parser.EndElementHandler = builder.start, builder.end
         parser.StartDoctypeDeclHandler = lambda *_: self.refuse("it has a document type declaration")
@@ -86,7 +106,7 @@ class _File:
         root = builder.close()
         if root.tag != "fix":
             self.refuse("its root element is not <fix>")
-        return root
+        return root, sha256(data).hexdigest()
 
     def dictionary(self) -> Dictionary:
         for each in self._root.iterfind("fields/field"):

@@ -113,6 +113,10 @@ class Application:
         """Handle the counterparty's refusal of one of our messages: a Reject (3) or a BusinessMessageReject (j)."""
         _log.warning("%s: the counterparty rejected a message: %r", session.name, repr(reject)[:500])
 
+    def find_objection(self, session: Session) -> str:
+        """Return why a Logon is refused, as the Text of the Logout; empty to accept it."""
+        return ""
+
     def on_logon(self, session: Session) -> None:
         """Handle a completed logon, after both Logon messages have been exchanged."""
 
@@ -394,6 +398,8 @@ class Session:
         resets = not is_answer and (asks_reset or self.settings.reset_on_logon)
         next_in = 1 if resets else self.next_in
         next_out = self._logon_number + 1 if is_answer else 1 if resets else self.next_out
+        if objection := self.application.find_objection(self):
+            return self._fail(objection)
         if logon.integer(Tag.EncryptMethod) != 0:
             return self._fail("EncryptMethod must be 0")
         if not 0 <= heartbeat_s <= _MAX_HEARTBEAT_S:

@@ -41,6 +41,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.definitions import ISO20022_BYLAW, Definition
 from p2pledger.primitives.market.fails import AllowPartial, part_id
 from p2pledger.primitives.market.instructions import (
     Affirm,
@@ -59,6 +60,7 @@ from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
+from p2pledger.services.definitions import fetch_definitions
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.amounts import check_amounts
 from p2pledger.services.iso20022.identifiers import Identifiers, spellings_of
@@ -169,7 +171,7 @@ class Gateway:
 
         A network error propagates, and leaves the message open.
         """
-        return await self._process(number, self.client.transact)
+        return await self._process(number, await fetch_definitions(self.client, ISO20022_BYLAW), self.client.transact)
 
     async def process_all(self, numbers: Iterable[int], report: Callable[[Processed], object]) -> None:
         """Like ``process`` for each message, and call ``report`` with each result, in order.
@@ -179,10 +181,11 @@ class Gateway:
         """
 
         async def process(results: dict[int, Processed], number: int, transact: Transact) -> None:
-            results[number] = await self._process(number, transact)
+            results[number] = await self._process(number, voted, transact)
 
         for group in self._independent_groups(numbers):
             results: dict[int, Processed] = {}
+            voted = await fetch_definitions(self.client, ISO20022_BYLAW)
             try:
                 await run_in_turns(self.client, [partial(process, results, number) for number in group])
             finally:
@@ -207,7 +210,7 @@ class Gateway:
         if group:
             yield [*group.values()]
 
-    async def _process(self, number: int, transact: Transact) -> Processed:
+    async def _process(self, number: int, voted: Sequence[Definition], transact: Transact) -> Processed:
         message, tx_id, account = self.inbox.get(number), "", b""
         has_place = False
         if message.instruction and await self._has_entered(message.instruction):
@@ -218,7 +221,7 @@ class Gateway:
             await self._look_up([named, message.sender])
             with suppress(Rejected):
                 account = self._identifiers.account(named, "SAFE")
-            envelope.check(self.settings.schemas)
+            envelope.check(self.settings.schemas, voted)
             if envelope.is_cancellation:
                 identifier, is_new = await self._cancel(message, read_cancellation(envelope.document))
             else:

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from decimal import Decimal
 from itertools import islice
@@ -14,6 +14,7 @@ from typing import Final
 from xml.etree.ElementTree import Element
 
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.definitions import Definition
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, MAX_MESSAGES
 from p2pledger.services.iso20022.elements import INCOMING
@@ -22,6 +23,7 @@ from p2pledger.services.iso20022.inbox import MOST_BYTES
 from p2pledger.services.iso20022.schemas import (
     document_in,
     faults_of,
+    find_schema_objection,
     message_of,
     official_faults,
     outermost,
@@ -154,9 +156,14 @@ class Envelope:
         """The sender's identifier of the message; empty without a header."""
         return next((_text(header, "BizMsgIdr")[:35] for header in self.headers), "")
 
-    def check(self, schemas: Path | None = None) -> None:
-        """Raise Rejected if the message is a copy, contradicts its header, or breaks its schema in ``schemas``."""
+    def check(self, schemas: Path | None = None, voted: Collection[Definition] = ()) -> None:
+        """Raise Rejected if the message is a copy, contradicts its header, or breaks its schema in ``schemas``.
+
+        If any definitions are ``voted``, that schema must be one of them.
+        """
         message = message_of(self.document)
+        if objection := find_schema_objection(voted, message, schemas):
+            raise Rejected(objection, code="OTHR")
         for header in self.headers:
             for mark in ((each.text or "").strip() for each in _all(header, "CpyDplct")):
                 if mark != "DUPL":

@@ -26,7 +26,7 @@ from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.entering import denial_of, is_security, replacement_of
 from p2pledger.services.iso20022.inbox import Message
 from p2pledger.services.iso20022.incoming import Envelope, Rejected, Request, read_cancellation
-from p2pledger.services.iso20022.schemas import official_faults, parse, write
+from p2pledger.services.iso20022.schemas import find_schema_objection, official_faults, parse, write
 from p2pledger.services.iso20022.settings import Settings, bic_of
 from p2pledger.services.iso20022.versions import ADVICE, CANCELLATION_ADVICE, CONFIRMATION, HOLDINGS
 
@@ -342,8 +342,13 @@ def side(account: bytes, security: bytes, to: Recipient) -> _Content:
 
 
 def written(message: str, content: _Content, settings: Settings) -> bytes:
-    """Return a message in the version of the settings, validated by their schemas. InvalidInput ``not_expressible``."""
+    """Return a message in the version of the settings, validated by their schemas.
+
+    Raises InvalidInput ``not_expressible``, or ``not_in_rulebook`` if the members have voted for other definitions.
+    """
     message = settings.version_of(message)
+    if objection := find_schema_objection(settings.voted, message, settings.schemas):
+        raise InvalidInput(objection, hint="See 'p2pledger docs message-definitions'", code="not_in_rulebook")
     data = write(message, content)
     for fault in official_faults(parse(data, message), settings.schemas) if settings.schemas else ():
         raise InvalidInput(f"{message} cannot express this", why=fault, code="not_expressible")

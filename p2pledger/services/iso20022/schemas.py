@@ -8,21 +8,24 @@ from __future__ import annotations
 
 import codecs
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from decimal import Decimal
 from functools import lru_cache
+from hashlib import sha256
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from xml.etree.ElementTree import Element, ParseError, SubElement, fromstring, indent, tostring
 from xml.parsers.expat import ExpatError, ParserCreate
 
+from p2pledger.engine.storage.files import read_input
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.market.definitions import Definition, find_objection
 from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.services.iso20022.elements import INCOMING
 from p2pledger.services.iso20022.grammar import faults
 from p2pledger.services.iso20022.outgoing_elements import OUTGOING
-from p2pledger.services.iso20022.versions import ADVICE, CONFIRMATION, HOLDINGS, INSTRUCTION, family
+from p2pledger.services.iso20022.versions import ADVICE, CONFIRMATION, HOLDINGS, INSTRUCTION, READ, WRITTEN, family
 
 if TYPE_CHECKING:
     from lxml.etree import XMLSchema
@@ -151,7 +154,7 @@ def official_faults(document: Element, folder: Path) -> list[str]:
     require_packages()
     from lxml import etree
 
-    schema, alone = _schema(path), Element(document.tag, document.attrib)
+    schema, alone = _schema(path, _hash_file(path)), Element(document.tag, document.attrib)
     alone.extend(document)  # Without the text that follows it in an envelope.
     if schema.validate(etree.fromstring(tostring(alone, "unicode"))):
         return []
@@ -159,8 +162,30 @@ def official_faults(document: Element, folder: Path) -> list[str]:
     return [each.message.replace(f"{{{_URN}{message}}}", "")[:300] for each in errors]
 
 
+def identify_schema(path: Path) -> Definition:
+    """Return the message and hash of a schema, as the rulebook names it. Raises InvalidInput."""
+    data = read_input(path)
+    found = re.search(rf"targetNamespace\s*=\s*[\"']{_URN}([a-z0-9.]{{15}})[\"']", data.decode(errors="replace"))
+    if not found or found[1] not in (*READ, *WRITTEN):
+        hint = "'p2pledger docs iso-20022' lists the messages"
+        what = "it is not the schema of a message that the gateway reads or writes"
+        raise InvalidInput(what, where=str(path), hint=hint, code="bad_message")
+    return Definition(found[1], sha256(data).hexdigest())
+
+
+def find_schema_objection(voted: Collection[Definition], message: str, folder: Path | None) -> str:
+    """Return why the vote excludes a message or its schema in the folder; empty if it does not."""
+    path = folder / f"{message}.xsd" if voted and folder else None
+    return find_objection(voted, Definition(message, _hash_file(path) if path and path.is_file() else ""))
+
+
+def _hash_file(path: Path) -> str:
+    return sha256(read_input(path)).hexdigest()
+
+
 @lru_cache(maxsize=32)
-def _schema(path: Path) -> XMLSchema:
+def _schema(path: Path, digest: str) -> XMLSchema:
+    """Compile a schema. ``digest`` is part of the cache's key, since a vote may replace the file."""
     from lxml import etree
 
     try:

@@ -12,6 +12,7 @@ from typing import Final
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.market.definitions import Definition
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.face_values import (
@@ -45,7 +46,7 @@ class Settings:
     ``securities``: another identifier -> ISIN. ``versions``: outgoing versions to use instead of the defaults.
     ``schemas``: a folder of ISO's schemas, against which messages are validated. ``check_amounts``: whether the
     price and the components of a settlement amount must agree with it. ``venues``: market identifier code -> venue, or
-    OTC.
+    OTC. ``voted``: the rulebook's definitions, which outgoing messages must follow.
     """
 
     accounts: Mapping[str, str] = field(default_factory=dict)
@@ -57,6 +58,7 @@ class Settings:
     schemas: Path | None = None
     check_amounts: bool = True
     venues: Mapping[str, str] = field(default_factory=dict)
+    voted: tuple[Definition, ...] = ()
 
     @classmethod
     def load(cls, directory: Path) -> Settings:
@@ -97,8 +99,9 @@ class Settings:
         return replace(self, face_values={**self.face_values, **await fetch_face_values(client)})
 
     def version_of(self, message: str) -> str:
-        """Return the version in which a message is written, given its default one."""
-        return next((each for each in self.versions if family(each) == family(message)), message)
+        """Return the version in which a message is written, given its default one: as set, or else as voted."""
+        voted = [version for version in WRITTEN if any(each.version == version for each in self.voted)]
+        return next((each for each in (*self.versions, *voted) if family(each) == family(message)), message)
 
 
 def normalised(identifier: str) -> str:

@@ -18,6 +18,7 @@ from p2pledger.market.reading.readers import is_closed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.market.changes import Question
+from p2pledger.primitives.market.definitions import read_definitions
 from p2pledger.primitives.market.governance import Propose
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
@@ -85,7 +86,12 @@ def _voting(read: Reading) -> Iterator[RuleLine]:
         powers = tuple([power.name.lower() for power in operator.powers])
         yield _line("operator", read.name(operator.member), powers=powers, until=time_text(operator.until_ms))
     for _, bylaw in read.books.rows(BylawRow):
-        yield _line("bylaws", bylaw.name, text=bylaw.text)
+        definitions = read_definitions(bylaw.name, bylaw.text)
+        for version in sorted({each.version for each in definitions}):
+            hashes = tuple([each.sha256 for each in definitions if each.version == version])
+            yield _line("definitions", version, sha256=hashes)
+        if not definitions:
+            yield _line("bylaws", bylaw.name, text=bylaw.text)
 
 
 def _members(read: Reading) -> Iterator[RuleLine]:

@@ -10,16 +10,17 @@ from enum import StrEnum
 from functools import cache
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.market.definitions import Definition
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.fix.dictionary import FIX44, FIXT11, Dictionary
-from p2pledger.services.fix.quickfix import read_dictionary
+from p2pledger.services.fix.quickfix import read_dictionary_files
 from p2pledger.services.fix.settings import DEFAULT_QUOTA_BYTES, Settings
 
 VERSIONS: Final = {"4.4": FIX44, "5.0SP2": FIXT11}
@@ -65,6 +66,8 @@ class SessionConfig:
     has_portable_security_list: bool = False
     requires_face_value: bool | None = None
     """None requires it once the ledger's rules have face values."""
+    definitions: tuple[Definition, ...] = ()
+    """The versions and hashes of its dictionary files."""
 
     @property
     def signs(self) -> bool:
@@ -184,7 +187,7 @@ def config_of(values: Mapping[str, Any], path: Path) -> Config:
     elif not _is_loopback(host):
         top.refuse(f"without TLS the gateway listens on loopback only, not on {host!r}", "Add a [tls] table")
     tenants: dict[str, TenantConfig] = {}
-    dictionaries = cache(read_dictionary)
+    dictionaries = cache(read_dictionary_files)
     for table in top.tables("tenants", "party key comp_id venue mic venues assets sessions"):
         tenant = _tenant(table, tls, dictionaries)
         if tenants.setdefault(tenant.comp_id, tenant) is not tenant:
@@ -210,7 +213,10 @@ def _ledger(table: _Table) -> LedgerConfig:
     return LedgerConfig(table.path("directory"))
 
 
-def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path | None], Dictionary]) -> TenantConfig:
+_ReadDictionary: TypeAlias = Callable[[Path, Path | None], tuple[Dictionary, tuple[Definition, ...]]]
+
+
+def _tenant(table: _Table, tls: Tls | None, dictionaries: _ReadDictionary) -> TenantConfig:
     party = table.get("party", str)
     comp_id, sessions = table.get("comp_id", str, party), dict[str, SessionConfig]()
     known = "comp_id version rights accounts username password_hash certificate_sha256 ignored_tags dictionary"
@@ -226,9 +232,7 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
     return TenantConfig(party, key, comp_id, tuple(sessions.values()), venue, assets, mic, venues)
 
 
-def _session(
-    table: _Table, own: str, tls: Tls | None, dictionaries: Callable[[Path, Path | None], Dictionary]
-) -> SessionConfig:
+def _session(table: _Table, own: str, tls: Tls | None, dictionaries: _ReadDictionary) -> SessionConfig:
     if (version := VERSIONS.get(table.get("version", str).replace(" ", "").upper())) is None:
         table.refuse('version must be "4.4" or "5.0SP2"')
     rights = table.get("rights", list[str], [])
@@ -258,7 +262,7 @@ def _session(
     request_quota = table.number("request_quota_mib", _REQUEST_QUOTA_MIB, 1, _MAX_QUOTA_MIB) * _MIB
     message_quota = table.number("message_quota_mib", DEFAULT_QUOTA_BYTES // _MIB, 1, _MAX_QUOTA_MIB) * _MIB
     try:
-        read = dictionaries(dictionary, transport) if dictionary else None
+        read, definitions = dictionaries(dictionary, transport) if dictionary else (None, ())
         settings = Settings(version, own, theirs, read, quota_bytes=message_quota, transient_types=_MARKET_DATA)
     except BadConfiguration as error:
         error.where = error.where or table.where
@@ -283,6 +287,7 @@ def _session(
         zone,
         is_portable,
         table.get("require_face_value", bool) if "require_face_value" in table.values else None,
+        definitions,
     )
 
 

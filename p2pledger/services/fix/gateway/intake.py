@@ -17,6 +17,7 @@ from operator import ge
 from typing import Final
 
 from p2pledger.services.fix.gateway.config import Right, SessionConfig
+from p2pledger.services.fix.gateway.definitions import find_session_objection
 from p2pledger.services.fix.gateway.field_table import named, tags
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, account_of, drop, refusal_of, require_supported
 from p2pledger.services.fix.gateway.fills import parties_of
@@ -98,6 +99,9 @@ class Intake(Application):
             if name not in tenant.sessions or tenant.sessions[name].settings != config.settings:
                 tenant.sessions[name] = Session(config.settings, tenant.store, self)
                 self.inquiries[name] = Inquiries(tenant, self.market_data, name)
+
+    def find_objection(self, session: Session) -> str:
+        return find_session_objection(self._tenant, session.name)
 
     def on_logout(self, session: Session) -> None:
         self.inquiries[session.name].drop(session)

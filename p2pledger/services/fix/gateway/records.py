@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgpack
 
 from p2pledger.engine.storage.errors import WrongStore
+from p2pledger.primitives.market.definitions import FIX_BYLAW, Definition, read_definitions
 from p2pledger.services.fix.gateway.rows import ORDER_ROW, REQUEST_ROW, Order, Request, Row, Rows, State
 from p2pledger.services.fix.message import Fields, Message
 from p2pledger.services.fix.tags import Tag
@@ -176,6 +177,13 @@ class Records:
 
     def set_cursor(self, account: bytes, cursor: str) -> None:
         self._db.execute("INSERT OR REPLACE INTO gateway_cursors VALUES (?, ?, ?)", (self._tenant, account, cursor))
+
+    def voted_definitions(self) -> tuple[Definition, ...]:
+        """Return the rulebook's FIX definitions as last read. They are stored like a cursor, under the bylaw's name."""
+        return read_definitions(FIX_BYLAW, self.cursor(FIX_BYLAW.encode()))
+
+    def set_voted_definitions(self, voted: tuple[Definition, ...]) -> None:
+        self.set_cursor(FIX_BYLAW.encode(), " ".join(map(str, voted)))
 
     def first_of(self, current: bytes) -> bytes:
         """Return the first order in the chain of replacements that led to ``current``.

@@ -31,6 +31,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.face_values import load_face_values
 from p2pledger.services.fix.gateway.config import Config, LedgerConfig, TenantConfig
+from p2pledger.services.fix.gateway.definitions import apply_definitions, follow_definitions
 from p2pledger.services.fix.gateway.executions import begin_window
 from p2pledger.services.fix.gateway.fills import Fills
 from p2pledger.services.fix.gateway.following import Follower, followed_accounts
@@ -146,6 +147,7 @@ class TenantRunner:
             records.claim(client.genesis.network_id, market.party)
             for account in new:
                 records.set_cursor(account, str(height))
+        await apply_definitions(tenant, client)
         return market, accounts
 
     async def _work(self, market: Market, accounts: set[bytes]) -> None:
@@ -160,6 +162,7 @@ class TenantRunner:
                     nursery.start_soon(rounds.mass_cancel.insist)
             works: list[Callable[[], Awaitable[None]]] = [Follower(tenant, market, fills, x).run for x in accounts]
             works += fills.refresh, partial(self._intake.market_data.publish, market)
+            works.append(partial(follow_definitions, tenant, market.client))
             for work in works:
                 nursery.start_soon(_persist, work, market.client, self.where)
 
