@@ -836,6 +836,15 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("list", 0, 4, False, ("bytes", 32, 32)),
             ("number", 0, 10000),
         )),
+        (9, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 1, 4096),
+            ("list", 0, 4, False, ("bytes", 32, 32)),
+            ("number", 0, 10000),
+            ("bytes or nothing", 32),
+        )),
     ),
     89: (  # secure_contract
         (4, 0, (
@@ -892,6 +901,15 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("number", 0, 18446744073709551615),
             ("text", 0, 64),
             ("list", 0, 16, False, ("record", ("bytes", 16, 16), ("number", 0, 20000000000))),
+        )),
+        (9, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("text", 0, 64),
+            ("list", 0, 16, False, ("record", ("bytes", 16, 16), ("number", 0, 20000000000))),
+            ("bytes or nothing", 32),
         )),
     ),
     96: (  # set_netting

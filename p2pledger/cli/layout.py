@@ -75,6 +75,8 @@ _CONTRACT: Final = _group(
     "contract",
     "Check, agree and service ACTUS contracts.",
     Entry("agree", "Enter into a contract from a file of terms.", "trading.agreements:agree"),
+    Entry("text", "Print a contract's terms as clauses, in English and Chinese.", "trading.contract_texts:text"),
+    Entry("check", "Check a contract's text against the ledger or a draft.", "trading.contract_texts:check"),
     Entry("service", "Have the ledger pay a bond's coupons and principal.", "trading.agreements:service"),
     Entry("list", "List a party's contracts and their next events.", "trading.agreements:listed"),
     Entry("status", "Show a contract on the ledger.", "trading.agreements:status"),

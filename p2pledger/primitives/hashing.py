@@ -17,6 +17,7 @@ __all__ = [
     "CONSENT_TAG",
     "CONTACT_TAG",
     "CONTRACT_TAG",
+    "CONTRACT_TEXT_TAG",
     "CROSS_PART_TAG",
     "CROSS_SALT_TAG",
     "CROSS_TRADE_TAG",
@@ -118,6 +119,7 @@ GOSSIP_NETWORK_TAG: Final = b"p2pl.gn1"
 ENVELOPE_TAG: Final = b"p2pl.gs1"
 ENTRY_TAG: Final = b"p2pl.en1"
 IDEMPOTENCY_TAG: Final = b"p2pl.ik1"
+CONTRACT_TEXT_TAG: Final = b"p2pl.lt1"
 
 ZERO_HASH: Final = bytes(32)
 

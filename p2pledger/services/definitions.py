@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import logging
+from functools import lru_cache
+from typing import Final
+
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.governance.rows import BylawRow
-from p2pledger.primitives.market.definitions import Definition, read_definitions
+from p2pledger.primitives.market.definitions import Definition, is_well_formed, read_definitions
+
+_log: Final = logging.getLogger("p2pledger.definitions")
 
 
 async def fetch_definitions(client: Queries, bylaw: str) -> tuple[Definition, ...]:
@@ -18,7 +24,17 @@ async def fetch_definitions(client: Queries, bylaw: str) -> tuple[Definition, ..
     try:
         rows = dict((await client.rows(BylawRow.table, after=before, limit=1)).lines)
     except RequestFailed as error:
-        if error.code != "bad_arguments":
+        if error.code not in ("bad_arguments", "not_entitled"):
             raise
-        return ()  # The node's release has no votes.
-    return read_definitions(bylaw, BylawRow.decode(rows[key]).text) if key in rows else ()
+        return ()  # The node's release has no votes, or hides this row from guests.
+    return _read_and_report(bylaw, BylawRow.decode(rows[key]).text) if key in rows else ()
+
+
+@lru_cache(maxsize=8)
+def _read_and_report(bylaw: str, text: str) -> tuple[Definition, ...]:
+    """Parse a bylaw. Rules before version 9 accept any text, so warn of a malformed one, once."""
+    voted = read_definitions(bylaw, text)
+    if not is_well_formed(bylaw, text):
+        effect = f"only these apply: {', '.join(each.version for each in voted)}" if voted else "it restricts nothing"
+        _log.warning("the bylaw %s has entries that are not VERSION=SHA256, so %s", bylaw, effect)
+    return voted

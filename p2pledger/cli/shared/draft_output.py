@@ -74,11 +74,15 @@ def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict
 def print_term_sheets(operations: Sequence[Operation], names: Names) -> None:
     """Print in words the terms of contracts, the changes of proposals, and the trade to which an earmark commits."""
     from p2pledger.primitives.market.actions import ServiceBond
-    from p2pledger.primitives.market.contracts import AgreeContract
+    from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
     from p2pledger.primitives.market.cross_ledger import Earmark
     from p2pledger.primitives.market.governance import Decree, Option, Propose
 
     for one in operations:
+        if isinstance(one, AgreeContract | AgreeMargin) and one.text_hash:
+            print(
+                "\nThis also signs a legal text. Read it, and check it first: p2pledger contract check TEXT --draft ..."
+            )
         if isinstance(one, AgreeContract | ServiceBond):
             from p2pledger.cli.trading.contract_files import sheet_text
             from p2pledger.market.contracts.terms import Terms

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import asdict
+from functools import partial
 from itertools import product
 from math import inf
 from typing import TYPE_CHECKING, Annotated
@@ -13,7 +14,7 @@ import typer
 from p2pledger.cli.output import Column, command, counted, list_command, listing, print_list, print_rows, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.sending import Sending
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, read_view, who_text
 from p2pledger.cli.trading.contract_files import (
     AssumeOption,
     FileArgument,
@@ -23,6 +24,7 @@ from p2pledger.cli.trading.contract_files import (
     sheet_text,
     values_of,
 )
+from p2pledger.cli.trading.contract_texts import DocumentOption, WriteTextOption, with_text
 from p2pledger.cli.trading.market import send_operation
 from p2pledger.client.api.references import resolve_identifier
 
@@ -60,6 +62,8 @@ def agree(
     other: Annotated[str, typer.Option("--with", metavar="NAME", help="The counterparty.")],
     publishers: PublishersOption = None,
     greatest_age: GreatestAgeOption = 5,
+    write_text: WriteTextOption = None,
+    document: DocumentOption = None,
     *,
     sending: Sending,
 ) -> None:
@@ -76,12 +80,16 @@ def agree(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.market.contracts import AgreeContract
 
-    remote, terms = RemoteNetwork(sending.directory), _terms_in(file)
+    remote, terms = RemoteNetwork(sending.directory), read_terms(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
         say("initialExchangeDate is not after statusDate: the ledger treats the principal as already paid")
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     identifier = operation.id.hex()
+    if write_text or document:
+        reader = remote.member_if_local(by) or remote.member_if_local(other)
+        sign = partial(with_text, operation=operation, path=write_text, document=document)
+        operation, _ = read_view(sending.directory, sending.node, lambda client, _: sign(client), reader)
     ending = sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)
     if ending and ending.first:
         identifier = ending.first.made
@@ -118,7 +126,7 @@ def service(
         "by": by,
         "asset": asset,
         "per": per,
-        "terms": _terms_in(file).encode().hex(),
+        "terms": read_terms(file).encode().hex(),
         "record_days": str(record_days),
         "rounding": rounding,
         "publishers": json.dumps(publishers or []),
@@ -127,7 +135,7 @@ def service(
     send_operation("service-bond", fields, None, **asdict(sending))
 
 
-def _terms_in(file: Path) -> Terms:
+def read_terms(file: Path) -> Terms:
     """Return the terms of a file's only contract. Contradictions are reported before anybody signs."""
     from p2pledger.market.contracts.checks import faults_of
     from p2pledger.primitives.errors import InvalidInput

@@ -12,8 +12,9 @@ from __future__ import annotations
 import inspect
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -82,6 +83,7 @@ ZoneOption: Final = typer.Option(
     "saving changes are written into the calendar, as many as fit.",
 )
 
+_MARGIN: Final = "agree_margin"
 _APPEND: Final = "append_entry"
 TextOption: Final = typer.Option("--text", metavar="TEXT", help="The entry's content as text, instead of --data.")
 
@@ -144,7 +146,9 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
         fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
-        card_names = None
+        card_names, amend = None, None
+        if operation == _MARGIN and fields.keys() & {"write_text", "document"}:
+            amend = partial(with_text, path=fields.pop("write_text", None), document=fields.pop("document", None))
         if "policy" in fields:
             fields["policy"], card_names = read_policy_cards(fields["policy"])
         if "text" in fields and operation == _APPEND:
@@ -152,7 +156,9 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
                 raise InvalidInput("--text and --data exclude each other", hint="Leave one out", code="usage")
             fields["data"] = os.fsencode(fields.pop("text")).hex()
         try:
-            send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units, card_names=card_names)
+            send_operation(
+                name, fields, sign, **asdict(sending), whole_units=whole_units, card_names=card_names, amend=amend
+            )
         except InvalidInput as error:
             if operation == _APPEND and error.what.endswith("not valid for field data") and given[_FIELD + "data"]:
                 error.hint = "--data takes hexadecimal digits. Give text with --text"
@@ -167,6 +173,13 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         extra, asked = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
         named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
         parameters.append(named)
+    if operation == _MARGIN:
+        from p2pledger.cli.trading.contract_texts import DocumentOption, WriteTextOption, with_text
+
+        parameters += [
+            inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
+            for extra, asked in (("write_text", WriteTextOption), ("document", DocumentOption))
+        ]
     for extra, explained in EXTRA_FIELDS.get(operation, {}).items():
         text: Any = Annotated[str | None, typer.Option(_flag(extra), metavar="TEXT", help=explained)]
         parameters.append(
@@ -260,8 +273,9 @@ def send_operation(
     once: str = "",
     for_approval: bool = False,
     card_names: Mapping[bytes, str] | None = None,
+    amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None,
 ) -> None:
-    """Build, sign and send an operation and print its outcome, or write it to a draft."""
+    """Build, sign and send an operation and print its outcome, or write it to a draft. ``amend`` completes it."""
     import time
     from dataclasses import replace
 
@@ -300,6 +314,8 @@ def send_operation(
         operation = await SideDefaults().apply(client, operation, texts)
         if card_names:
             operation = await with_key_names(client, operation, card_names)
+        if amend:
+            operation = await amend(client, operation)
         await warn_of_rivals(client, [operation], warn)
         return await with_current_terms(client, operation, given), names
 

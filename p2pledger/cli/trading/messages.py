@@ -86,7 +86,7 @@ class _Mailbox:
         return read_definitions(ISO20022_BYLAW, path.read_text("ascii", "replace")) if path.exists() else ()
 
     async def refresh_definitions(self, client: Client) -> tuple[Definition, ...]:
-        """Return the rulebook's definitions, and keep them for the rejections that are written while no node answers."""
+        """Return the rulebook's definitions, and keep them for rejections written while no node answers."""
         from p2pledger.engine.storage.files import write_durably
         from p2pledger.primitives.market.definitions import ISO20022_BYLAW
         from p2pledger.services.definitions import fetch_definitions

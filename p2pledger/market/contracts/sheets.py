@@ -60,7 +60,7 @@ def sheet_of(terms: Terms, part: Said = _OWN) -> Iterator[Line]:
             kind = KINDS[name]
             items = value if kind.is_list else (value,)
             formal = ", ".join(map(kind.write, items))
-            said = [_in_words(name, item) for item in items]
+            said = [in_words(name, item) for item in items]
             both = Said(", ".join(each.english for each in said), "，".join(each.chinese for each in said))
             yield Line(part, name, formal, TERMS[name], both)
     for place, reference in enumerate(terms.contractStructure):
@@ -79,7 +79,8 @@ def _inner(reference: Reference, part: Said, number: str) -> Iterator[Line]:
         yield Line(part, "contractStructure", f"{reference.role} {reference.code}", role, code)
 
 
-def _in_words(name: str, value: Any) -> Said:
+def in_words(name: str, value: Any) -> Said:
+    """Return one value of a term in both languages."""
     kind = KINDS[name]
     if said := CHOICES.get((name, str(value))):
         return said

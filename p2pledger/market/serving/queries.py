@@ -20,6 +20,7 @@ from p2pledger.market.execution.transition import rehearse, simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.accounts.markers import sees_marker
 from p2pledger.market.features.applications.views import QUERY_VIEW
+from p2pledger.market.features.governance.rows import BylawRow
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow
@@ -39,6 +40,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.market.definitions import FIX_BYLAW, ISO20022_BYLAW
 from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import SUSPENDED_POLICY
@@ -251,7 +253,7 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     if reader.is_guest and table in (Table.PARTIES, Table.LOOKALIKES):
         return _named_party_row(state, table, fields, reader)
     if reader.is_guest and table == SuccessorRow.table:
-        return _successor_rows(state, fields, reader)
+        return _governance_rows(state, fields, reader)
     if not reader.may_read_table(table):
         raise reader.refusal(f"the whole table {Table(table).name}")
     after, limit = _after(fields, KEY_WIDTHS[table]), fields.integer("limit", most=_PAGE)
@@ -281,10 +283,17 @@ def _named_party_row(state: State, table: int, fields: Fields, reader: Reader) -
     return answers.RowsAnswer(state.final_height, () if data is None else ((key, data),))
 
 
-def _successor_rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
-    """Answer a guest's query for the successors of members, without which it cannot find a register's calendar."""
+def _governance_rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
+    """Answer a guest's query for the successors of members, or for the bylaw with a standard's message definitions.
+
+    Without them it cannot find a register's calendar, or run a gateway.
+    """
     table, prefix = SuccessorRow.table, SuccessorRow.prefix()
     after, limit = _after(fields, KEY_WIDTHS[table]), fields.integer("limit", most=_PAGE)
+    for key in (BylawRow.key(name.encode()) for name in (FIX_BYLAW, ISO20022_BYLAW)):
+        if after is not None and int.from_bytes(after) + 1 == int.from_bytes(key):
+            row = state.final_version.get(table, key)
+            return answers.RowsAnswer(state.final_height, ((key, row),) if row else ())
     if after is None or not after.startswith(prefix):
         raise reader.refusal(f"the whole table {table.name}")
     return answers.RowsAnswer(state.final_height, tuple(state.final_version.scan(table, prefix, after, limit)))

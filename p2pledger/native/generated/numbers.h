@@ -137,6 +137,7 @@ enum {
     GATE_BONUS_EX_DATE = 9,
     GATE_BUNDLES = 9,
     GATE_APPLICATIONS = 9,
+    GATE_MESSAGE_DEFINITIONS = 9,
 };
 
 /* Operations. */

@@ -1002,7 +1002,17 @@ static const struct field FIELDS_88_0[] = {
         {FIELD_BYTES, 0, 32, 32},
     {FIELD_NUMBER, 0, 0, 10000},
 };
-static const struct schema SCHEMAS_88[] = {{FIELDS_88_0, 4, 6, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_88_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 1, 4096},
+    {FIELD_LIST, 1, 0, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 10000},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_88[] = {{FIELDS_88_0, 4, 6, 0}, {FIELDS_88_1, 9, 7, 1}, {NULL, 0, 0, 0}};
 
 /* secure_contract */
 static const struct field FIELDS_89_0[] = {
@@ -1070,7 +1080,19 @@ static const struct field FIELDS_95_0[] = {
             {FIELD_BYTES, 0, 16, 16},
             {FIELD_NUMBER, 0, 0, 20000000000u},
 };
-static const struct schema SCHEMAS_95[] = {{FIELDS_95_0, 4, 6, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_95_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 64},
+    {FIELD_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_95[] = {{FIELDS_95_0, 4, 6, 0}, {FIELDS_95_1, 9, 7, 1}, {NULL, 0, 0, 0}};
 
 /* set_netting */
 static const struct field FIELDS_96_0[] = {

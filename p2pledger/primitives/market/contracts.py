@@ -10,8 +10,8 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
-from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.schema.forms import Operation, SchemaRecord, within
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Rate, Reference, Salt
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
@@ -56,6 +56,8 @@ class AgreeContract(Operation):
     """The sources of prices and rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
     """The number of days after its date for which a published value stays valid."""
+    text_hash: Annotated[Digest, OPTIONAL, since(9)] = b""
+    """The SHA-256 of the contract's legal text (see 'p2pledger docs legal-text')."""
 
     @property
     def id(self) -> bytes:
@@ -205,6 +207,8 @@ class AgreeMargin(Operation):
     """
     eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
     """The assets accepted as collateral in addition to the money."""
+    text_hash: Annotated[Digest, OPTIONAL, since(9)] = b""
+    """The SHA-256 of the legal text that restates the contract with this margin. Required once it has any text."""
 
 
 CONTRACT_OPERATIONS: Final = (

@@ -17,8 +17,11 @@ from p2pledger.oversight.reports.trail.indexed import is_indexed
 from p2pledger.oversight.reports.trail.replay import trail
 from p2pledger.oversight.reports.trail.rows import Change
 from p2pledger.oversight.reports.trail.subject import find_subject
+from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
+from p2pledger.primitives.responses.contract_texts import ContractTexts
 from p2pledger.primitives.responses.views import ContractLine, Contracts
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import within
@@ -64,7 +67,7 @@ class ContractAnswer:
     """A contract with its term sheet and projected payments.
 
     If the payments depend on an unknown value, ``flows`` is empty and ``unknown`` names the value. The parameter
-    ``assume`` can supply it.
+    ``assume`` can supply it. ``text_hashes`` are those of its legal text, and of its margin agreement's.
     """
 
     contract: ContractLine
@@ -72,6 +75,7 @@ class ContractAnswer:
     sheet: tuple[SheetLine, ...]
     flows: tuple[FlowLine, ...]
     unknown: str
+    text_hashes: tuple[str, ...] = ()
 
 
 def _words(said: Said) -> Words:
@@ -96,7 +100,11 @@ def contract(look: ReadContext, contract: Reference, assume: Annotated[str, with
     except InvalidInput as error:
         unknown = str(error)
     told = tuple([_flow(event) for event in flows if event.payoff])
-    return ContractAnswer(line, _words(CHOICES["contractType", terms.contractType]), tuple(sheet), told, unknown)
+    texts: ContractTexts = look.view("contract_texts", contract)
+    signed = [decode_operation(each) for each in (texts.agreement, texts.margin) if each]
+    hashes = tuple([x.text_hash.hex() for x in signed if isinstance(x, AgreeContract | AgreeMargin) and x.text_hash])
+    type_ = _words(CHOICES["contractType", terms.contractType])
+    return ContractAnswer(line, type_, tuple(sheet), told, unknown, hashes)
 
 
 def _assumed(text: str) -> Observed:

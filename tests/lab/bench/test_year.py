@@ -78,6 +78,7 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     assert after["tables"]["instructions"][1] < 1.01 * before["tables"]["instructions"][1]
     assert set(after["views"]) == set(VIEWS)
     unplayed = {"identifiers", "proposal", "posted_draft", "approval", "contract", "contract_with_progress", "draw"}
+    unplayed.add("contract_texts")
     unplayed.add("affirmation")  # No side waits at the end of a day.
     unplayed |= {"application", "application_events", "application_query"}  # Its genesis names none.
     refused = {name for name, view in after["views"].items() if view["refusal"]}

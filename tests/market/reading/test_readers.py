@@ -290,6 +290,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "repo": (repo.id,),
         "contracts_with_progress": (ALICE,),
         "contract_with_progress": (loan.id,),
+        "contract_texts": (loan.id,),
         "contracts": (ALICE,),
         "contract": (loan.id,),
         "venue_report": (ALICE, b"", 100),

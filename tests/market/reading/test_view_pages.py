@@ -39,7 +39,8 @@ PAGED = sorted(name for name, form in ARGUMENTS.items() if {"after", "skip"} & {
 TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_progress')}_page") in VIEWS}
 """Released views without a cursor, and the views that give the same lines in pages."""
 SINGLE = {
-    "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
+    "one record": "contract contract_texts "
+    "contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "instruction_charges "
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
     "one own reference": "affirmation own_sides",

@@ -1265,7 +1265,8 @@ class Room:
         first = self.today + self.pick((0, 0, 1, 1, -3) if self.one_in(4) else (0, 1))
         if self.one_in(2):
             data = draw_terms(self, first, self.pick(("NC", "A", "B")))
-            return contracts.AgreeContract(account(one), account(other), self.salt(), data, (account("auditor"),), 1)
+            salt, text = self.salt(), self.text_hash()
+            return contracts.AgreeContract(account(one), account(other), salt, data, (account("auditor"),), 1, text)
         terms: dict[str, Any] = {
             "statusDate": day_text(first - 1), "currency": asset_text(CASH), "gracePeriod": self.pick(("P0D", "P1D")),
             "maturityDate": day_text(first + self.pick((1, 1, 2, 5))),
@@ -1337,7 +1338,11 @@ class Room:
     def agree_margin(self) -> Operation:
         if (found := self.a_contract()) is None:
             return self.agree_contract()
-        return contracts.AgreeMargin(found[0], CASH, self.pick((0, 100)), self.pick((0, 10)), self.pick(("", PRICE)))
+        terms = self.pick((0, 100)), self.pick((0, 10)), self.pick(("", PRICE))
+        return contracts.AgreeMargin(found[0], CASH, *terms, text_hash=self.text_hash())
+
+    def text_hash(self) -> bytes:
+        return bytes([self.stage.height % 251]) * 32 if self.stage.rules_version >= 9 and self.stage.height % 2 else b""
 
     def publish_value(self) -> Operation:
         who = self.pick(("auditor", "auditor", "auditor", "alice"))

@@ -117,6 +117,7 @@ class Operations(Generic[_T]):
         terms: str | bytes,
         publishers: str | Sequence[str | bytes] | None = None,
         greatest_age: _Number | None = None,
+        text_hash: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Creates a contract between two accounts, which the ledger then executes. Signed by both."""
@@ -138,6 +139,7 @@ class Operations(Generic[_T]):
         minimum_transfer: _Number | None = None,
         mark: _Number | None = None,
         eligible: str | Sequence[_Record] | None = None,
+        text_hash: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Adds daily valuation and margin calls to a contract. Signed by both sides."""

@@ -48,6 +48,7 @@ CONTRACTS: Final = Feature(
         View("contract", views.contract, (Reference("contract"),), Tells.OWN),
         View("contracts_with_progress", views.contracts_with_progress, (Account("party"),), Tells.OWN),
         View("contract_with_progress", views.contract_with_progress, (Reference("contract"),), Tells.OWN),
+        View("contract_texts", views.contract_texts, (Reference("contract"),), Tells.OWN),
         View("published_values", published_values, (Account("publisher"), Text("name", 0, 64), CURSOR), Tells.OWN),
     ),
     indexes=(indexes.OPEN_CONTRACTS, indexes.WAITING_MARGINS, *indexes.BY_ASSET),

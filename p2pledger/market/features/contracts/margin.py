@@ -79,7 +79,7 @@ class AgreeMarginRule:
     signed by   both sides, starting with the contract's ``by``
     needs       a contract that has not ended; a money in which it pays; a mark, unless it is a loan; a publisher in the
                 contract, if there is a mark or an eligible asset; each eligible asset once, with a haircut from 0 % to
-                below 100 %
+                below 100 %; a text, if the contract or an earlier margin agreement has one
     changes     the margin agreement; the contract is valued in the next block
     refuses     (unknown_contract), contract_ended, not_permitted, unknown_asset, wrong_money, bad_contract
     """
@@ -90,7 +90,8 @@ class AgreeMarginRule:
         yield terms.other
 
     def execute(self, books: Books, operation: AgreeMargin, block: BlockContext) -> None:
-        agreed = require_contract(books, operation.contract).terms
+        row = require_contract(books, operation.contract)
+        agreed = row.terms
         for account in (agreed.by, agreed.other):
             permissions.require(books, block, account, operation.code)
         terms, money = Terms.decode(agreed.terms), operation.money
@@ -107,6 +108,10 @@ class AgreeMarginRule:
                 raise Refused(Reason.BAD_CONTRACT, "a haircut is at least 0% and below 100%")
         if len({money, *(each.asset for each in operation.eligible)}) <= len(operation.eligible):
             raise Refused(Reason.BAD_CONTRACT, "an asset is eligible twice")
+        if operation.text_hash:
+            books.put(ContractRow, ContractRow.key(operation.contract), replace(row, margin_with_text=(operation,)))
+        elif agreed.text_hash or row.margin_with_text:
+            raise Refused(Reason.BAD_CONTRACT, "the contract has a text, so its margin needs one")
         before = books.row(MarginRow, MarginRow.key(operation.contract))
         wake_margin(books, MarginRow(operation, before.next_ms if before else 0), block.time_ms)
 

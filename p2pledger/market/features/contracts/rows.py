@@ -139,6 +139,8 @@ class ContractRow(PartRow):
     """
     signed_ms: Annotated[int, since(7)] = 0
     """The time of the agreement or the exercise, before which no fixing is due."""
+    margin_with_text: Annotated[tuple[AgreeMargin, ...], since(9)] = ()
+    """The latest margin agreement, if it has a legal text. That text is still checked after the contract has ended."""
 
     def contract(self, books: Books, block: BlockContext) -> Contract:
         """Return the contract's terms and pending events under today's calendar.

@@ -21,9 +21,10 @@ from p2pledger.market.features.contracts.rows import (
 from p2pledger.market.features.contracts.terms import calendar_of, end_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
-from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.responses.contract_texts import ContractTexts
 from p2pledger.primitives.responses.pages import ContractsPage
 from p2pledger.primitives.responses.views import ContractLine, Contracts, UnitsLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -71,13 +72,25 @@ def _lines_after(read: Reading, accounts: list[bytes], after: bytes) -> Iterator
 
 def contract_with_progress(read: Reading, fields: Fields) -> Contracts:
     """One contract, with the rules version and the progress that a projection needs."""
+    row = _require_readable(read, fields)
+    return Contracts((), (_line(read, row.terms.id, row),))
+
+
+def contract_texts(read: Reading, fields: Fields) -> ContractTexts:
+    """The signed operations of one contract, with the hashes of its legal texts."""
+    row = _require_readable(read, fields)
+    margin = encode(row.margin_with_text[0].values()) if row.margin_with_text else b""
+    return ContractTexts(encode(row.terms.values()), margin)
+
+
+def _require_readable(read: Reading, fields: Fields) -> ContractRow:
     identifier = fields.binary("contract", 32)
     row = _row(read, identifier)
     if row is None:
         raise NoView("unknown_contract", "there is no such contract")
     if not read.scope.may_read_any((row.terms.by, row.terms.other)):
         raise read.scope.refusal(f"contract {row.terms.id.hex()[:8]}")
-    return Contracts((), (_line(read, identifier, row),))
+    return row
 
 
 def _row(read: Reading, identifier: bytes) -> ContractRow | None:

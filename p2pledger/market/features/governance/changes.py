@@ -210,7 +210,7 @@ def _make(books: Books, block: BlockContext, change: Change, is_trial: bool) -> 
             _set_article(books, block, change)
         case to.SetBylaw(name, text):
             _require(is_valid_name(name), "name (printable characters)")
-            if place.has(Gate.MESSAGE_DEFINITIONS):
+            if block.has(Gate.MESSAGE_DEFINITIONS):
                 _require(is_well_formed(name, text), f"{name} lists entries VERSION=SHA256")
             books.put(BylawRow, BylawRow.key(name.encode()), BylawRow(name, text) if text else None)
             _require(sum(1 for _ in books.rows(BylawRow)) <= _MOST_BYLAWS, f"at most {_MOST_BYLAWS} bylaws")

@@ -18,7 +18,7 @@ from p2pledger.market.reading.readers import is_closed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.market.changes import Question
-from p2pledger.primitives.market.definitions import read_definitions
+from p2pledger.primitives.market.definitions import is_well_formed, read_definitions
 from p2pledger.primitives.market.governance import Propose
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
@@ -90,7 +90,7 @@ def _voting(read: Reading) -> Iterator[RuleLine]:
         for version in sorted({each.version for each in definitions}):
             hashes = tuple([each.sha256 for each in definitions if each.version == version])
             yield _line("definitions", version, sha256=hashes)
-        if not definitions:
+        if not definitions or not is_well_formed(bylaw.name, bylaw.text):
             yield _line("bylaws", bylaw.name, text=bylaw.text)
 
 

@@ -44,7 +44,7 @@ async function all(party) {
 }
 
 async function one(id, assume) {
-  const { contract, type, sheet, flows, unknown } = await get(`contracts/${part(id)}`, { assume });
+  const { contract, type, sheet, flows, unknown, text_hashes } = await get(`contracts/${part(id)}`, { assume });
   const units = (lines) => lines.map((line) => h("div", {}, account(line), " ", amount(line.amount, line.asset)));
   return {
     title: t("contract.title", { id: id.slice(0, 8) }),
@@ -58,6 +58,7 @@ async function one(id, assume) {
           [t("what_happens"), sentence(contract.next)],
           [t("contract.owed"), contract.owed.length ? units(contract.owed) : null],
           [t("contract.pledged"), contract.pledged.length ? units(contract.pledged) : null],
+          [t("contract.text"), text_hashes.length ? text_hashes.map((hash) => h("div", {}, h("code", {}, hash))) : null],
           [t("identifier"), h("code", {}, contract.contract)],
         ])),
         block(t("contract.sheet"), record(sheet.map((line) => [[spoken(line.part), line.part.english && ": ", spoken(line.label)], spoken(line.value)]))),

@@ -1,0 +1,193 @@
+"""Writes a contract's legal text, and checks a file against the ledger or a draft (docs/market/legal-text.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import sha256
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from p2pledger.client.api.ledger_base import LedgerBase
+from p2pledger.client.api.names import all_decimals
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.references import resolve_identifier
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.contract_texts import ContractTexts
+from p2pledger.primitives.schema.forms import Operation
+
+if TYPE_CHECKING:
+    from p2pledger.market.contracts.clauses import Agreement
+
+
+@dataclass(frozen=True, slots=True)
+class ContractText:
+    """A contract's clauses, and their ``hash`` for the field ``text_hash``. Keep the text: the ledger has no copy."""
+
+    text: str
+    hash: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class TextCheck:
+    """The result of checking a text. ``fault`` says why it fails, and is empty if it passes.
+
+    ``covers`` is contract or margin. ``document_hash`` is the SHA-256 of the document that the text names, or empty.
+    ``notes`` say what was not checked, or has changed since. ``differences`` has the lines that are only in the text
+    (``+``), or only in the standard clauses (``-``).
+    """
+
+    fault: str
+    text_hash: str
+    covers: str = ""
+    document_hash: str = ""
+    notes: tuple[str, ...] = ()
+    differences: tuple[str, ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """Whether the text passes."""
+        return not self.fault
+
+
+async def build_text(client: Queries, operation: Operation, document_hash: bytes = b"") -> ContractText:
+    """Return the text of an ``agree_contract`` or ``agree_margin``. Raises InvalidInput for any other operation."""
+    from p2pledger.market.contracts.clauses import hash_text
+
+    if not (agreements := await find_agreements(client, [operation])):
+        raise InvalidInput("only agree_contract and agree_margin have a text", code="usage")
+    text = await _render(client, agreements[0], document_hash)
+    return ContractText(text, hash_text(text))
+
+
+async def fetch_agreements(client: Queries, contract: str | bytes) -> list[Agreement]:
+    """Return a contract as it was agreed, and then with its latest margin agreement if that has a text."""
+    from p2pledger.market.contracts.clauses import Agreement
+
+    identifier = await resolve_identifier(client, "contract", contract)
+    found = (await client.view(ContractTexts, "contract_texts", identifier)).statement
+    agreed, margin = decode_operation(found.agreement), decode_operation(found.margin) if found.margin else None
+    if not isinstance(agreed, AgreeContract) or agreed.id != identifier or not isinstance(margin, AgreeMargin | None):
+        raise PeerFault("the node returned the terms of something else", code="malformed")
+    plain = Agreement(client.genesis.network_id, agreed)
+    return [plain, replace(plain, margin=margin)] if margin else [plain]
+
+
+async def find_agreements(client: Queries, operations: Sequence[Operation]) -> list[Agreement]:
+    """Return the contracts and margin agreements that these operations would make."""
+    from p2pledger.market.contracts.clauses import Agreement
+
+    network_id = client.genesis.network_id
+    new = {each.id: Agreement(network_id, each) for each in operations if isinstance(each, AgreeContract)}
+    found = list(new.values())
+    for each in operations:
+        if isinstance(each, AgreeMargin):
+            plain = new.get(each.contract) or (await fetch_agreements(client, each.contract))[0]
+            found.append(replace(plain, margin=each))
+    return found
+
+
+async def check_text(
+    client: Queries, agreements: Sequence[Agreement], data: bytes, document_hash: bytes = b"", *, is_draft: bool = False
+) -> TextCheck:
+    """Check a saved text, and the hash of its document if given.
+
+    A signed text outlives its wording and its parties' names. A draft's text fails unless it can be checked in full.
+    """
+    from difflib import unified_diff
+
+    from p2pledger.market.contracts.clauses import hash_text, normalise_text, read_head, strip_names
+    from p2pledger.market.contracts.wording import WORDING
+
+    try:
+        text = normalise_text(data)
+    except UnicodeDecodeError:
+        text = ""
+    if (head := read_head(text)) is None:
+        hint = "Give the text that was written at signing, in UTF-8. The parties' own document is checked beside it"
+        raise InvalidInput("the file is not a contract's text", hint=hint, code="bad_contract")
+    (terms_hash, named, wording), digest = head, hash_text(text)
+    signed = [each for each in agreements if each.text_hash == digest]
+    if not signed:
+        hashes = ", ".join(each.text_hash.hex() for each in agreements if each.text_hash)
+        fault = f"its hash is not the signed {hashes}" if hashes else "no text is signed with these terms"
+        return TextCheck(fault, digest.hex())
+    if any(each.terms_hash != terms_hash for each in signed):
+        return TextCheck("its hash is signed, but it was written for other terms", digest.hex())
+    agreement, faults, notes = signed[0], [], []
+    doubts, differences = faults if is_draft else notes, tuple[str, ...]()
+    if wording != WORDING:
+        doubts.append(f"this release lacks wording {wording}, so only the hashes were checked, not the clauses")
+    elif (standard := await _render(client, agreement, named)) != text:
+        lines = unified_diff(standard.split("\n"), text.split("\n"), lineterm="", n=0)
+        differences = tuple(line for line in islice(lines, 2, None) if not line.startswith("@@"))
+        if strip_names(standard, agreement) == strip_names(text, agreement):
+            doubts.append("an account has another name on the ledger")
+        else:
+            faults.append("its clauses are not those of the terms")
+    if document_hash and document_hash != named:
+        faults.append("it names another document" if named else "it names no document")
+    elif named and not document_hash:
+        notes.append("the document that it names was not given, and so not checked")
+    if agreement.margin is None and any(each.margin and each.contract == agreement.contract for each in agreements):
+        notes.append("a later margin agreement has its own text")
+    covers = "contract" if agreement.margin is None else "margin"
+    return TextCheck("; ".join(faults), digest.hex(), covers, named.hex(), tuple(notes), differences)
+
+
+async def _render(client: Queries, agreement: Agreement, document_hash: bytes) -> str:
+    """Render with the parties' public names. Labels differ by reader, and can reveal a broker's customer."""
+    from p2pledger.market.contracts.clauses import render_text
+
+    names, decimals = {}, {}
+    for account in agreement.accounts:
+        try:
+            names[account] = (await client.party(account)).name
+        except RequestFailed as error:
+            if error.code != "unknown_account":
+                raise
+    if margin := agreement.margin:
+        decimals = await all_decimals(client)
+        if margin.money not in decimals:
+            raise InvalidInput(f"there is no asset {asset_text(margin.money)}", code="unknown_asset")
+    try:
+        return render_text(replace(agreement, names=names, decimals=decimals), document_hash)
+    except PeerFault as error:  # Only the ledger validates the bytes of terms.
+        raise InvalidInput(error.what, why=error.why, code="bad_terms") from None
+
+
+def _hash_document(document: bytes | None) -> bytes:
+    return b"" if document is None else sha256(document).digest()
+
+
+class ContractTextCalls(LedgerBase):
+    @checks_arguments
+    async def contract_text(self, operation: Operation, *, document: bytes | None = None) -> ContractText:
+        """Return the clauses of an ``agree_contract`` or ``agree_margin``, as ``operation`` builds them.
+
+        ``document`` is the content of the parties' own document. Send the result's ``hash`` as ``text_hash``.
+        """
+        return await self._read_with_retry(lambda: build_text(self.client, operation, _hash_document(document)))
+
+    @checks_arguments
+    async def check_contract_text(
+        self, contract: str | bytes | Sequence[Operation], text: bytes, *, document: bytes | None = None
+    ) -> TextCheck:
+        """Check a file's content against a contract, ended or retired too, or against the operations of a draft.
+
+        Raises InvalidInput ``bad_contract`` if it is no contract's text at all.
+        """
+
+        async def check() -> TextCheck:
+            client, digest = self.client, _hash_document(document)
+            if isinstance(contract, str | bytes):
+                return await check_text(client, await fetch_agreements(client, contract), text, digest)
+            return await check_text(client, await find_agreements(client, contract), text, digest, is_draft=True)
+
+        return await self._read_with_retry(check)

@@ -1,0 +1,121 @@
+"""Two parties, each with only its own key, sign a contract's text on a closed network."""
+
+import json
+from hashlib import sha256
+from pathlib import Path
+
+import pytest
+
+from p2pledger.market.contracts.clauses import hash_text
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.primitives.market.changes import SetBylaw, SetParameter
+from p2pledger.primitives.market.definitions import ISO20022_BYLAW
+from tests.access.investors import CASH, investor_network
+from tests.cluster.loans import loan
+from tests.polling import wait_until
+
+
+@pytest.fixture(scope="module")
+def network(tmp_path_factory, p2pledger):
+    with investor_network(tmp_path_factory.mktemp("texts"), p2pledger, is_closed=True) as made:
+        made.ida, made.ben, made.eve = (made.register(name) for name in ("Ida", "Ben", "Eve"))
+        yield made
+
+
+def test_a_file_of_terms_is_printed_as_clauses(p2pledger, tmp_path):
+    (path := tmp_path / "loan.json").write_text(json.dumps(loan()))
+    printed = p2pledger("contract", "text", path).data
+    assert "Principal (notionalPrincipal): 1,000,000." in printed
+    assert "甲方为贷款人，乙方为借款人" in printed
+
+
+@pytest.mark.slow
+def test_an_edited_text_fails_and_a_later_wording_passes_with_a_note(network):
+    ledger, document = network.admin, b"%PDF master agreement"
+    fields = {"by": "broker-1", "other": "broker-2", "terms": Terms.read(loan()).encode()}
+    built = ledger.contract_text(ledger.operation("agree_contract", **fields), document=document)
+    assert built.hash == sha256(built.text.encode()).digest()
+
+    def check(text, **changes):
+        signed = {**fields, **changes, "text_hash": hash_text(text)}
+        before = ledger.check_contract_text([ledger.operation("agree_contract", **signed)], text.encode())
+        made = ledger.do("agree_contract", **signed).check().made
+        return before.ok, ledger.check_contract_text(made, text.encode(), document=document)
+
+    may_sign, found = check(built.text)
+    assert (may_sign, found.ok, found.notes) == (True, True, ())
+    may_sign, found = check(built.text.replace("3 %", "1 %", 1))
+    assert (may_sign, found.fault) == (False, "its clauses are not those of the terms")
+    assert [(line[0], line[-4:]) for line in found.differences] == [("-", "3 %."), ("+", "1 %.")]
+    may_sign, found = check(built.text, greatest_age=1)
+    assert (may_sign, found.fault) == (False, "its hash is signed, but it was written for other terms")
+    may_sign, found = check(built.text.replace("Wording: 1", "Wording: 999").replace("Lender", "Creditor"))
+    assert (may_sign, found.ok, "only the hashes were checked" in found.notes[0]) == (False, True, True)
+    may_sign, found = check(built.text.replace('"broker-2"', '"Old Name"'))
+    assert (may_sign, found.ok, found.notes) == (False, True, ("an account has another name on the ledger",))
+    plain = ledger.do("agree_contract", **fields).check().made
+    assert ledger.check_contract_text(plain, built.text.encode()).fault == "no text is signed with these terms"
+    ledger.do("end_contract", contract=plain).check()
+
+
+@pytest.mark.slow
+def test_a_guest_follows_the_vote_on_message_definitions(network, tmp_path):
+    network.enact(SetBylaw(ISO20022_BYLAW, f"sese.024.001.13={'a' * 64}"))
+    done = network.command("message", "out", "holdings", "Ida", "-d", network.ida.directory)
+    assert "semt.002.001.11 is not among" in done.talk
+
+
+@pytest.mark.slow
+def test_a_text_is_checked_before_signing_and_after_retirement(network, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    ida, ben, eve = (("-d", each.directory) for each in (network.ida, network.ben, network.eve))
+    Path("loan.json").write_text(json.dumps(loan(principal="100") | {"contractID": "L-1"}))
+    Path("master.pdf").write_bytes(b"%PDF\xff")
+
+    def sign(*words, text):
+        network.run(*words, "--write-text", text, "--draft", f"{text}.draft", *ida)
+        assert "asks you to sign" in network.run("contract", "check", text, "--draft", f"{text}.draft", *ben).data
+        assert "also signs a legal text" in network.run("draft", "show", f"{text}.draft", *ben).data
+        send(f"{text}.draft")
+
+    def send(draft):
+        for name, directory in (("Ida", ida), ("Ben", ben)):
+            network.run("draft", "sign", draft, name, *directory)
+        network.run("draft", "send", draft, *ben)
+
+    def check(text, *more, who=ben, code=0):
+        done = network.command("contract", "check", text, "--contract", contract, *more, *who)
+        assert done.code == code, done.data + done.talk
+        return " ".join((done.data + done.talk).split())
+
+    agree = "contract", "agree", "loan.json", "--by", "Ida", "--with", "Ben"
+    sign(*agree, "--document", "master.pdf", text="loan.txt")
+    [line] = network.run("contract", "list", "Ben", "--json", *ben).values["lines"]
+    contract, text = line["contract"], Path("loan.txt").read_text(encoding="utf-8")
+    assert "exists, with another text" in network.command(*agree, "--write-text", "loan.txt", *ida).talk
+    assert "needs --write-text" in network.command(*agree, "--document", "master.pdf", *ida).talk
+    Path("saved.txt").write_bytes(text.replace("\n", "\r\n").encode("utf-16"))
+    assert "note" not in check("saved.txt", "--document", "master.pdf")
+    assert "not checked" in check("loan.txt")
+    assert "names another document" in check("loan.txt", "--document", "loan.json", code=1)
+    assert "not a contract's text" in check("master.pdf", code=2)
+    Path("saved.txt").write_bytes(text.replace("100", "10").encode())
+    assert "is not the signed" in check("saved.txt", code=1)
+    stranger = network.command("contract", "check", "loan.txt", "--contract", contract, *eve)
+    assert (stranger.code != 0, stranger.data) == (True, "")
+
+    margin = "contract", "agree-margin", "--contract", "L-1", "--money", CASH, "--threshold"
+    sign(*margin, "5.50", text="first.txt")
+    height = network.admin.read_barrier()
+    sign(*margin, "7", text="second.txt")
+    assert "above 5.50 CNY@ICBC" in Path("first.txt").read_text(encoding="utf-8")
+    check("first.txt", code=1)
+    check("first.txt", "--at", height)
+
+    network.run("contract", "end", "--contract", contract, "--draft", "end.draft", *ida)
+    send("end.draft")
+    network.enact(SetParameter("retention_days", 1))
+    network.cluster.fast_forward("10d")
+    wait_until(lambda: "retired" in check("loan.txt"))
+    assert "a later margin agreement" in check("loan.txt")
+    assert "with its margin agreement" in check("second.txt")
