@@ -61,7 +61,6 @@ PUBLIC_METHODS = {
             trace_program trace_program_run trade trading_order trading_orders transfer verify_program vesting vote
             statement tasks votes withdraw_notes""",
         "Outcome": "check made ok reason",
-        "TextCheck": "ok",
         "TrackedTransaction": "id is_sent item once outcome",
     },
     "linked-ledgers": {

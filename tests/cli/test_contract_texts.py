@@ -1,11 +1,13 @@
 """Two parties, each with only its own key, sign a contract's text on a closed network."""
 
 import json
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
+from p2pledger import P2PLedgerError
 from p2pledger.market.contracts.clauses import hash_text
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.changes import SetBylaw, SetParameter
@@ -116,6 +118,11 @@ def test_a_text_is_checked_before_signing_and_after_retirement(network, tmp_path
     send("end.draft")
     network.enact(SetParameter("retention_days", 1))
     network.cluster.fast_forward("10d")
-    wait_until(lambda: "retired" in check("loan.txt"))
+
+    def has_retired():
+        with suppress(P2PLedgerError):
+            return network.admin.record_proof(contract)
+
+    wait_until(has_retired, timeout_s=30)
     assert "a later margin agreement" in check("loan.txt")
     assert "with its margin agreement" in check("second.txt")
