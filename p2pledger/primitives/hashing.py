@@ -17,7 +17,6 @@ __all__ = [
     "CONSENT_TAG",
     "CONTACT_TAG",
     "CONTRACT_TAG",
-    "CONTRACT_TEXT_TAG",
     "CROSS_PART_TAG",
     "CROSS_SALT_TAG",
     "CROSS_TRADE_TAG",

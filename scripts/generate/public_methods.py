@@ -49,7 +49,7 @@ PUBLIC_METHODS = {
         "Report": "check is_complete ok",
     },
     "ledger": {
-        "Ledger": """accept_break check_contract_text contract_text side_answers trade_breaks
+        "Ledger": """accept_break side_answers trade_breaks
             aclose all_of ballots board book books buy call_program campaign cancel_trading_order
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
             approval approvals approve reject request_approval
@@ -62,6 +62,9 @@ PUBLIC_METHODS = {
             statement tasks votes withdraw_notes""",
         "Outcome": "check made ok reason",
         "TrackedTransaction": "id is_sent item once outcome",
+    },
+    "contract-texts": {
+        "TextCheck": "ok",
     },
     "linked-ledgers": {
         "LinkedLedgers": """describe draft_earmark earmark finish links propose_link refuse relayer status terms text

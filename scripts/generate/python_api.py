@@ -30,6 +30,7 @@ PUBLIC_MODULES: tuple[str, ...] = (
     "p2pledger.lab.bench.sweep",
     "p2pledger.lab.bench.tune",
     "p2pledger.lab.load.workload",
+    "p2pledger.oversight.contract_texts",
     "p2pledger.oversight.data.follow",
     "p2pledger.replication",
     "p2pledger.services.importing",
@@ -535,6 +536,8 @@ def definition(heading: str, signature: str, docstring: str | None) -> Iterator[
 def member_text(name: str, member: Any) -> str:
     if isinstance(member, property):
         return f"{name}: {type_text(inspect.signature(member.fget).return_annotation)}"
+    if inspect.ismemberdescriptor(member):
+        return f"{name}: {type_text(member.__objclass__.__annotations__[name])}"
     decorator = f"@{type(member).__name__}\n" if isinstance(member, classmethod | staticmethod) else ""
     function = getattr(member, "__func__", member)
     return "\n".join(decorator + signature_text(name, each) for each in get_overloads(function) or [function])

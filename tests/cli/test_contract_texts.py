@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger import P2PLedgerError
+from p2pledger import P2PLedgerError, connect
 from p2pledger.market.contracts.clauses import hash_text
 from p2pledger.market.contracts.terms import Terms
+from p2pledger.oversight.contract_texts import check_contract_text, write_contract_text
 from p2pledger.primitives.market.changes import SetBylaw, SetParameter
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW
 from tests.access.investors import CASH, investor_network
@@ -24,6 +25,12 @@ def network(tmp_path_factory, p2pledger):
         yield made
 
 
+@pytest.fixture
+async def ledger(network):
+    async with connect(network.cluster.directory, member="CSRC") as opened:
+        yield opened
+
+
 def test_a_file_of_terms_is_printed_as_clauses(p2pledger, tmp_path):
     (path := tmp_path / "loan.json").write_text(json.dumps(loan()))
     printed = p2pledger("contract", "text", path).data
@@ -32,32 +39,32 @@ def test_a_file_of_terms_is_printed_as_clauses(p2pledger, tmp_path):
 
 
 @pytest.mark.slow
-def test_an_edited_text_fails_and_a_later_wording_passes_with_a_note(network):
-    ledger, document = network.admin, b"%PDF master agreement"
+async def test_an_edited_text_fails_and_a_later_wording_passes_with_a_note(ledger):
+    document = b"%PDF master agreement"
     fields = {"by": "broker-1", "other": "broker-2", "terms": Terms.read(loan()).encode()}
-    built = ledger.contract_text(ledger.operation("agree_contract", **fields), document=document)
+    built = await write_contract_text(ledger, await ledger.operation("agree_contract", **fields), document=document)
     assert built.hash == sha256(built.text.encode()).digest()
 
-    def check(text, **changes):
+    async def check(text, **changes):
         signed = {**fields, **changes, "text_hash": hash_text(text)}
-        before = ledger.check_contract_text([ledger.operation("agree_contract", **signed)], text.encode())
-        made = ledger.do("agree_contract", **signed).check().made
-        return before.ok, ledger.check_contract_text(made, text.encode(), document=document)
+        before = await check_contract_text(ledger, [await ledger.operation("agree_contract", **signed)], text.encode())
+        made = (await ledger.do("agree_contract", **signed)).check().made
+        return before.ok, await check_contract_text(ledger, made, text.encode(), document=document)
 
-    may_sign, found = check(built.text)
+    may_sign, found = await check(built.text)
     assert (may_sign, found.ok, found.notes) == (True, True, ())
-    may_sign, found = check(built.text.replace("3 %", "1 %", 1))
+    may_sign, found = await check(built.text.replace("3 %", "1 %", 1))
     assert (may_sign, found.fault) == (False, "its clauses are not those of the terms")
     assert [(line[0], line[-4:]) for line in found.differences] == [("-", "3 %."), ("+", "1 %.")]
-    may_sign, found = check(built.text, greatest_age=1)
+    may_sign, found = await check(built.text, greatest_age=1)
     assert (may_sign, found.fault) == (False, "its hash is signed, but it was written for other terms")
-    may_sign, found = check(built.text.replace("Wording: 1", "Wording: 999").replace("Lender", "Creditor"))
+    may_sign, found = await check(built.text.replace("Wording: 1", "Wording: 999").replace("Lender", "Creditor"))
     assert (may_sign, found.ok, "only the hashes were checked" in found.notes[0]) == (False, True, True)
-    may_sign, found = check(built.text.replace('"broker-2"', '"Old Name"'))
+    may_sign, found = await check(built.text.replace('"broker-2"', '"Old Name"'))
     assert (may_sign, found.ok, found.notes) == (False, True, ("an account has another name on the ledger",))
-    plain = ledger.do("agree_contract", **fields).check().made
-    assert ledger.check_contract_text(plain, built.text.encode()).fault == "no text is signed with these terms"
-    ledger.do("end_contract", contract=plain).check()
+    plain = (await ledger.do("agree_contract", **fields)).check().made
+    assert (await check_contract_text(ledger, plain, built.text.encode())).fault == "no text is signed with these terms"
+    (await ledger.do("end_contract", contract=plain)).check()
 
 
 @pytest.mark.slow

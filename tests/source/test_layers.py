@@ -25,9 +25,10 @@ LAYERS = {
     "market": "gas securities < rule < holdings contracts < conditions containment < move reading < feature"
     " < features < catalogue < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential replica < access",
-    "oversight": "reports < data pfmi < verification",
+    "oversight": "reports < contract_texts data pfmi < verification",
     "services": (
-        "face_values tls trade_amounts < importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web"
+        "definitions face_values tls trade_amounts < importing fix iso20022 relay rscoin keeper"
+        " < ocf venues wrappers < web"
     ),
     "lab": "application_calls determinism < load sandbox sim scenarios < demo bench < book_replay",
 }

@@ -9,8 +9,6 @@ import typer
 
 from p2pledger.cli.output import command
 
-__all__ = ["definitions"]
-
 
 @command
 def definitions(

@@ -19,8 +19,8 @@ from p2pledger.cli.trading.contract_files import (
     AssumeOption,
     FileArgument,
     ledger_calendars,
-    only_contract,
     print_flows,
+    read_terms,
     sheet_text,
     values_of,
 )
@@ -30,13 +30,11 @@ from p2pledger.client.api.references import resolve_identifier
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from pathlib import Path
 
     from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.market.contracts.observed import Observed
     from p2pledger.market.contracts.running import Event
     from p2pledger.market.contracts.schedules import BusinessDays
-    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import ContractLine, Contracts
 
@@ -133,19 +131,6 @@ def service(
         "greatest_age": str(greatest_age),
     }
     send_operation("service-bond", fields, None, **asdict(sending))
-
-
-def read_terms(file: Path) -> Terms:
-    """Return the terms of a file's only contract. Contradictions are reported before anybody signs."""
-    from p2pledger.market.contracts.checks import faults_of
-    from p2pledger.primitives.errors import InvalidInput
-
-    terms = only_contract(file, "Agree on one at a time").terms
-    for fault in faults_of(terms):
-        if fault.is_fatal:
-            raise InvalidInput(f"{fault.term} {fault.what}", where=str(file), hint=fault.hint, code="bad_terms")
-        say(f"note: {fault.term} {fault.what}")
-    return terms
 
 
 @list_command

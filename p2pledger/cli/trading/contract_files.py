@@ -523,3 +523,16 @@ def print_flows(name: str, terms: Terms, events: Iterable[Event]) -> None:
     ]
     print(f"{name}: {CHOICES['contractType', terms.contractType].english}")
     print(table(("day", "event", "amount", "", "left"), rows, right=("amount", "left")), end="\n\n")
+
+
+def read_terms(file: Path) -> Terms:
+    """Return the terms of a file's only contract. Contradictions are reported before anybody signs."""
+    from p2pledger.market.contracts.checks import faults_of
+    from p2pledger.primitives.errors import InvalidInput
+
+    terms = only_contract(file, "Agree on one at a time").terms
+    for fault in faults_of(terms):
+        if fault.is_fatal:
+            raise InvalidInput(f"{fault.term} {fault.what}", where=str(file), hint=fault.hint, code="bad_terms")
+        say(f"note: {fault.term} {fault.what}")
+    return terms

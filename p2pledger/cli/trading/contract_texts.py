@@ -11,19 +11,18 @@ import typer
 
 from p2pledger.cli.output import ExitCode, command, emit, say
 from p2pledger.cli.shared.views import Query
-from p2pledger.cli.trading.contract_files import FileArgument
+from p2pledger.cli.trading.contract_files import FileArgument, read_terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from p2pledger.client.api.contract_texts import TextCheck
     from p2pledger.client.api.queries import Queries
+    from p2pledger.oversight.contract_texts import TextCheck
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["check", "text"]
 
 _MAX_TEXT_BYTES: Final = 2**20
 _Agreeing = TypeVar("_Agreeing", bound="Operation")
@@ -49,8 +48,8 @@ def _hash_document(document: Path | None) -> bytes:
 
 async def with_text(client: Queries, operation: _Agreeing, path: Path | None, document: Path | None) -> _Agreeing:
     """Write the text of an ``agree_contract`` or ``agree_margin``, and return the operation with its hash."""
-    from p2pledger.client.api.contract_texts import build_text
     from p2pledger.engine.storage.files import read_input, write_durably
+    from p2pledger.oversight.contract_texts import build_text
     from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
 
     assert isinstance(operation, AgreeContract | AgreeMargin)
@@ -79,7 +78,6 @@ def text(file: FileArgument) -> None:
     \b
     Example: p2pledger contract text loan.json
     """
-    from p2pledger.cli.trading.agreements import read_terms
     from p2pledger.market.contracts.clauses import render_terms
 
     print(render_terms(read_terms(file)), end="")
@@ -103,8 +101,8 @@ def check(
     \b
     Example: p2pledger contract check loan.txt --contract LOAN-1 --document master.pdf
     """
-    from p2pledger.client.api.contract_texts import check_text, fetch_agreements, find_agreements
     from p2pledger.engine.storage.files import read_input
+    from p2pledger.oversight.contract_texts import check_text, fetch_agreements, find_agreements
 
     if bool(contract) == bool(draft):
         raise InvalidInput("give either --contract or --draft", code="usage")

@@ -33,8 +33,6 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["Agreement", "hash_text", "normalise_text", "read_head", "render_terms", "render_text", "strip_names"]
-
 _HEAD: Final = re.compile(
     r"p2pledger contract text\nTerms: ([0-9a-f]{64})\nDocument: (?:([0-9a-f]{64})|none)\nWording: ([1-9][0-9]{0,5})\n"
 )

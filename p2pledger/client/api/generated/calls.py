@@ -7,7 +7,6 @@ from p2pledger.client.api.ballots import BallotCalls
 from p2pledger.client.api.board import BoardCalls
 from p2pledger.client.api.bulk import BulkCalls
 from p2pledger.client.api.companies import CompanyCalls
-from p2pledger.client.api.contract_texts import ContractTextCalls
 from p2pledger.client.api.events import EventCalls
 from p2pledger.client.api.executions import ExecutionCalls
 from p2pledger.client.api.offerings import OfferingCalls
@@ -28,7 +27,6 @@ class FeatureCalls(
     BoardCalls,
     BulkCalls,
     CompanyCalls,
-    ContractTextCalls,
     EventCalls,
     ExecutionCalls,
     OfferingCalls,

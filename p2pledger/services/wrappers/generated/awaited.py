@@ -51,8 +51,6 @@ class WrappedLedger:
     cap_table = awaited(Ledger.cap_table)
     certificate_chain = awaited(Ledger.certificate_chain)
     vesting = awaited(Ledger.vesting)
-    contract_text = awaited(Ledger.contract_text)
-    check_contract_text = awaited(Ledger.check_contract_text)
     offerings = awaited(Ledger.offerings)
     offering = awaited(Ledger.offering)
     campaign = awaited(Ledger.campaign)

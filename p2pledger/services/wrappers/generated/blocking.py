@@ -51,8 +51,6 @@ class WrappedLedger:
     cap_table = blocking(Ledger.cap_table)
     certificate_chain = blocking(Ledger.certificate_chain)
     vesting = blocking(Ledger.vesting)
-    contract_text = blocking(Ledger.contract_text)
-    check_contract_text = blocking(Ledger.check_contract_text)
     offerings = blocking(Ledger.offerings)
     offering = blocking(Ledger.offering)
     campaign = blocking(Ledger.campaign)

@@ -16,7 +16,7 @@ from p2pledger.services.fix.initiator import Disconnected
 from p2pledger.services.fix.store import Store
 from tests.polling import await_until
 from tests.services.fix.gateway.market import VENUE, session, write_config
-from tests.services.fix.gateway.test_reload import expect_logout, reloadable, trade
+from tests.services.fix.gateway.reloading import expect_logout, reloadable, trade
 from tests.services.fix.small_dictionary import XML
 
 DIGEST = sha256(XML.encode()).hexdigest()

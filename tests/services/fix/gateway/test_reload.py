@@ -1,7 +1,6 @@
 """A gateway takes a new configuration while it serves. test_quickfixj.py does so under load."""
 
 import threading
-from contextlib import asynccontextmanager
 
 import pytest
 import trio
@@ -11,43 +10,21 @@ from p2pledger import Cluster
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.fix.gateway import server
-from p2pledger.services.fix.gateway.config import load_config
 from p2pledger.services.fix.initiator import Disconnected, open_stream
 from p2pledger.services.fix.store import Store
 from tests.services.certificates import client_tls, issue, trust
-from tests.services.fix.gateway.market import VENUE, Screen, Site, session, write_config
+from tests.services.fix.gateway.market import VENUE, Screen, Site, session
+from tests.services.fix.gateway.reloading import expect_logout, reloadable, trade
 
 NEW = "a new password"
 REPLACED = {"password_hash": argon2id.str(NEW.encode(), opslimit=1, memlimit=8_192).decode()}
 ONE, TWO = session("ONE", ["broker-1"], ["orders", "market_data"]), session("TWO", ["broker-2"])
 
 
-@asynccontextmanager
-async def reloadable(site, *tenants, **common):
-    def config(*tenants, **more):
-        return load_config(write_config(site.folder, site.directory, *tenants, **common | more))
-
-    gateway = server.Gateway(config(*tenants))
-    async with trio.open_nursery() as nursery:
-        site.port = await nursery.start(gateway.serve)
-        yield lambda *tenants, **more: gateway.reload(config(*tenants, **more))
-        nursery.cancel_scope.cancel()
-
-
 async def expect_refusal(site, *names, **login):
     with pytest.raises(Disconnected):
         async with site.trader(*names, reset_on_logon=True, **login):
             pass
-
-
-async def expect_logout(trader, words):
-    with pytest.raises(Disconnected, match=words):
-        await trader.next()
-
-
-async def trade(trader, reference, **more):
-    trader.order(reference, "buy", 1, "9", **more)
-    await trader.report(reference, "0", "0", 0, 1)
 
 
 @pytest.mark.slow

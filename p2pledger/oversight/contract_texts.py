@@ -1,19 +1,20 @@
-"""Writes a contract's legal text, and checks a file against the ledger or a draft (docs/market/legal-text.md)."""
+"""Writes a contract's legal text, and checks a file against the ledger or a draft."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from difflib import unified_diff
 from hashlib import sha256
 from itertools import islice
-from typing import TYPE_CHECKING
 
-from p2pledger.client.api.ledger_base import LedgerBase
+from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.names import all_decimals
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import resolve_identifier
-from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.contracts.clauses import Agreement, hash_text, normalise_text, read_head, render_text, strip_names
+from p2pledger.market.contracts.wording import WORDING
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -22,8 +23,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.contract_texts import ContractTexts
 from p2pledger.primitives.schema.forms import Operation
 
-if TYPE_CHECKING:
-    from p2pledger.market.contracts.clauses import Agreement
+__all__ = ["ContractText", "TextCheck", "check_contract_text", "write_contract_text"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +58,6 @@ class TextCheck:
 
 async def build_text(client: Queries, operation: Operation, document_hash: bytes = b"") -> ContractText:
     """Return the text of an ``agree_contract`` or ``agree_margin``. Raises InvalidInput for any other operation."""
-    from p2pledger.market.contracts.clauses import hash_text
-
     if not (agreements := await find_agreements(client, [operation])):
         raise InvalidInput("only agree_contract and agree_margin have a text", code="usage")
     text = await _render(client, agreements[0], document_hash)
@@ -68,8 +66,6 @@ async def build_text(client: Queries, operation: Operation, document_hash: bytes
 
 async def fetch_agreements(client: Queries, contract: str | bytes) -> list[Agreement]:
     """Return a contract as it was agreed, and then with its latest margin agreement if that has a text."""
-    from p2pledger.market.contracts.clauses import Agreement
-
     identifier = await resolve_identifier(client, "contract", contract)
     found = (await client.view(ContractTexts, "contract_texts", identifier)).statement
     agreed, margin = decode_operation(found.agreement), decode_operation(found.margin) if found.margin else None
@@ -81,8 +77,6 @@ async def fetch_agreements(client: Queries, contract: str | bytes) -> list[Agree
 
 async def find_agreements(client: Queries, operations: Sequence[Operation]) -> list[Agreement]:
     """Return the contracts and margin agreements that these operations would make."""
-    from p2pledger.market.contracts.clauses import Agreement
-
     network_id = client.genesis.network_id
     new = {each.id: Agreement(network_id, each) for each in operations if isinstance(each, AgreeContract)}
     found = list(new.values())
@@ -100,10 +94,6 @@ async def check_text(
 
     A signed text outlives its wording and its parties' names. A draft's text fails unless it can be checked in full.
     """
-    from difflib import unified_diff
-
-    from p2pledger.market.contracts.clauses import hash_text, normalise_text, read_head, strip_names
-    from p2pledger.market.contracts.wording import WORDING
 
     try:
         text = normalise_text(data)
@@ -143,8 +133,6 @@ async def check_text(
 
 async def _render(client: Queries, agreement: Agreement, document_hash: bytes) -> str:
     """Render with the parties' public names. Labels differ by reader, and can reveal a broker's customer."""
-    from p2pledger.market.contracts.clauses import render_text
-
     names, decimals = {}, {}
     for account in agreement.accounts:
         try:
@@ -166,28 +154,22 @@ def _hash_document(document: bytes | None) -> bytes:
     return b"" if document is None else sha256(document).digest()
 
 
-class ContractTextCalls(LedgerBase):
-    @checks_arguments
-    async def contract_text(self, operation: Operation, *, document: bytes | None = None) -> ContractText:
-        """Return the clauses of an ``agree_contract`` or ``agree_margin``, as ``operation`` builds them.
+async def write_contract_text(ledger: Ledger, operation: Operation, *, document: bytes | None = None) -> ContractText:
+    """Return the clauses of an ``agree_contract`` or ``agree_margin``, as ``ledger.operation`` builds it.
 
-        ``document`` is the content of the parties' own document. Send the result's ``hash`` as ``text_hash``.
-        """
-        return await self._read_with_retry(lambda: build_text(self.client, operation, _hash_document(document)))
+    ``document`` is the content of the parties' own document. Send the result's ``hash`` as ``text_hash``.
+    """
+    return await build_text(ledger.client, operation, _hash_document(document))
 
-    @checks_arguments
-    async def check_contract_text(
-        self, contract: str | bytes | Sequence[Operation], text: bytes, *, document: bytes | None = None
-    ) -> TextCheck:
-        """Check a file's content against a contract, ended or retired too, or against the operations of a draft.
 
-        Raises InvalidInput ``bad_contract`` if it is no contract's text at all.
-        """
+async def check_contract_text(
+    ledger: Ledger, contract: str | bytes | Sequence[Operation], text: bytes, *, document: bytes | None = None
+) -> TextCheck:
+    """Check a file's content against a contract, ended or retired too, or against the operations of a draft.
 
-        async def check() -> TextCheck:
-            client, digest = self.client, _hash_document(document)
-            if isinstance(contract, str | bytes):
-                return await check_text(client, await fetch_agreements(client, contract), text, digest)
-            return await check_text(client, await find_agreements(client, contract), text, digest, is_draft=True)
-
-        return await self._read_with_retry(check)
+    Raises InvalidInput ``bad_contract`` if it is no contract's text at all.
+    """
+    client, digest = ledger.client, _hash_document(document)
+    if isinstance(contract, str | bytes):
+        return await check_text(client, await fetch_agreements(client, contract), text, digest)
+    return await check_text(client, await find_agreements(client, contract), text, digest, is_draft=True)
