@@ -383,7 +383,8 @@ def round_of(
 
 
 def cometbft_run(programs: Path, plan: Mapping[str, Any]) -> dict[str, Any]:
-    return peer_cometbft.cometbft_run(peer_cometbft.SETTINGS[PEER], Plan(**plan), TRADE_BYTES, programs)
+    settings = peer_cometbft.tuned_for(Plan(**plan))
+    return peer_cometbft.cometbft_run(settings, Plan(**plan), TRADE_BYTES, programs)
 
 
 def ratios_of(rounds: Mapping[str, Sequence[Figures]]) -> list[dict[str, Any]]:

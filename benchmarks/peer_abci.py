@@ -50,7 +50,7 @@ from p2pledger.validation import Sandbox
 
 Runner = Callable[[Plan], Mapping[str, Any]]
 OURS, PEER = "p2pledger", "CometBFT"
-SETTINGS: Final = peer_cometbft.SETTINGS[peer_cometbft.TUNED] | {"mempool.recheck": "false", "tx_index.indexer": "null"}
+SETTINGS: Final = {"mempool.recheck": "false", "tx_index.indexer": "null"}
 TARGETS: Final = {"latency": (0.0, 0.4), "rate": (4.0, float("inf")), "rows": (0.0, 2.0)}
 _WARMUP_S: Final = 2.0
 _RISE: Final = 1.3
@@ -81,7 +81,8 @@ def peer_run(programs: Path, plan: Plan) -> Mapping[str, Any]:
         body = msgpack.packb([key.public_key, call.method, call.arguments, sum(each.amount for each in call.payments)])
         transactions.append(b64encode(head + key.sign(head + body) + body).decode())
     application: list[str | Path] = [sys.executable, Path(__file__).with_name("abci_tickets.py")]
-    with peer_cometbft.validators(plan.validators, SETTINGS, programs, application) as (pids, addresses):
+    settings = peer_cometbft.tuned_for(plan) | SETTINGS
+    with peer_cometbft.validators(plan.validators, settings, programs, application) as (pids, addresses):
         return peer_cometbft.run_client(programs / "peer_cometbft", plan, 0, pids, addresses, transactions)
 
 

@@ -75,6 +75,8 @@ SETTINGS: Final[dict[str, dict[str, str]]] = {
         "log_level": "error",
     },
 }
+_LOW_LATENCY: Final = {"consensus.peer_gossip_sleep_duration": "1ms", "p2p.flush_throttle_timeout": "0s"}
+_MAX_LOW_LATENCY_PER_S: Final = 500
 _END_WITHIN_S: Final = 10.0
 
 Launch = tuple[list[str | Path], dict[str, str]]
@@ -210,6 +212,12 @@ def _tied_and_ahead() -> None:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
 
 
+def tuned_for(plan: Plan) -> dict[str, str]:
+    """Return CometBFT's best settings for a load. Those with the lowest latency cost more processor time."""
+    is_light = len(plan.moments()) <= 1.1 * _MAX_LOW_LATENCY_PER_S * plan.seconds  # Arrivals may be random.
+    return SETTINGS[TUNED] | (_LOW_LATENCY if is_light else {})
+
+
 def cometbft_run(
     settings: Mapping[str, str], plan: Plan, size_bytes: int, programs: Path, delays_ms: Delays = ()
 ) -> dict[str, Any]:
@@ -284,7 +292,7 @@ def measure(plans: Sequence[Plan], peers: Mapping[str, Mapping[str, str]], progr
         size_bytes = round(runs[OURS][-1]["transaction_bytes"])
         for name, settings in peers.items():
             say(f"{number} of {len(plans)}: {plan.arrivals}, {name}, transactions of {size_bytes} bytes")
-            runs[name].append(cometbft_run(settings, plan, size_bytes, programs))
+            runs[name].append(cometbft_run(tuned_for(plan) if name == TUNED else settings, plan, size_bytes, programs))
     each = zip(*(rows_of(runs[name]) for name in runs), strict=True)
     return [{"system": name, **row} for rows in each for name, row in zip(runs, rows, strict=True)]
 
@@ -295,7 +303,7 @@ def measure_stores(plans: Sequence[Plan], programs: Path) -> list[dict[str, Any]
     for number, plan in enumerate(plans, start=1):
         say(f"{number} of {len(plans)}: {plan.arrivals}, writes of {WRITE_BYTES} bytes")
         ours, trusting = trio.run(store_run, plan), trio.run(store_run, plan, True)
-        theirs = histogram_of(cometbft_run(SETTINGS[TUNED], plan, WRITE_BYTES, programs))
+        theirs = histogram_of(cometbft_run(tuned_for(plan), plan, WRITE_BYTES, programs))
         for system, latencies in (OURS, ours), (f"{OURS}, trust_node", trusting), (TUNED, theirs):
             merged.setdefault((plan.arrivals, system), Histogram(latencies.limit_us)).merge(latencies)
     rows = []

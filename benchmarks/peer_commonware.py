@@ -56,7 +56,7 @@ from against_release import (
     side_of,
     source_of,
 )
-from peer_cometbft import OURS, TUNED, Launch, cometbft_run, free_ports, run_client, start_nodes
+from peer_cometbft import OURS, Launch, cometbft_run, free_ports, run_client, start_nodes
 from peer_links import Delays, Links, build_relay
 
 from p2pledger.cli.measurement.bench_options import warn_if_busy
@@ -90,11 +90,6 @@ SETTINGS: Final = {
 _PIPELINED: Final = {"optimistic_views": 100, "wait_for_parent": False}
 _MAX_UNPACED_PER_S: Final = 100
 """Above this rate, a pipelining leader is paced. Two cores and one disk cannot make a block for each transaction."""
-COMETBFT_SETTINGS: Final = peer_cometbft.SETTINGS[TUNED] | {
-    "consensus.peer_gossip_sleep_duration": "1ms",
-    "p2p.flush_throttle_timeout": "0s",
-}
-"""CometBFT's settings with the lowest latency at these loads. They cost more processor time than ``TUNED``."""
 _VALIDATORS: Final = 4
 _COLUMNS: Final = {
     "committed_per_s": ("final\nper s", ",.0f"),
@@ -194,8 +189,9 @@ def run_commonware(program: Path, tuning: Mapping[str, int], network: Network, p
 
 
 def run_cometbft(programs: Path, network: Network, plan: Plan) -> Run:
-    run = cometbft_run(COMETBFT_SETTINGS, plan, TRADE_BYTES, programs, network.delays_ms)
-    return run | {"settings": COMETBFT_SETTINGS}
+    settings = peer_cometbft.tuned_for(plan)
+    run = cometbft_run(settings, plan, TRADE_BYTES, programs, network.delays_ms)
+    return run | {"settings": settings}
 
 
 def run_ours(side: Side, founded: Mapping[str, int], network: Network, plan: Plan) -> Run:
