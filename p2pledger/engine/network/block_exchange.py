@@ -46,12 +46,12 @@ class Host(Protocol):
 
     def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None: ...
 
-    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"") -> None:
-        """Send a message to all connected nodes except the one with the key ``but``."""
+    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"", first: bytes = b"") -> None:
+        """Send a message to all connected nodes except the one with the key ``but``, beginning with ``first``."""
         ...
 
-    def broadcast(self, message: Message) -> None:
-        """Send a message to all nodes of the network."""
+    def broadcast(self, message: Message, *, first: bytes = b"") -> None:
+        """Send a message to all nodes of the network, beginning with ``first``."""
         ...
 
     def emit(self, *effects: Effect) -> None:

@@ -527,14 +527,16 @@ class Peer:
     def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None:
         self._out.append(Send(session.number, message.encode(), bulk))
 
-    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"") -> None:
-        payload = message.encode()
-        self._out += [Send(session.number, payload, bulk) for key, session in self.nodes.items() if key != but]
+    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"", first: bytes = b"") -> None:
+        payload, start = message.encode(), len(self._out)
+        for key, session in self.nodes.items():
+            if key != but:
+                self._out.insert(start if key == first else len(self._out), Send(session.number, payload, bulk))
 
-    def broadcast(self, message: Message, *, bulk: bool = False) -> None:
+    def broadcast(self, message: Message, *, bulk: bool = False, first: bytes = b"") -> None:
         """Send a message to all nodes of the network, connected or not."""
         if self._relay is None:
-            self.send_all(message, bulk=bulk)
+            self.send_all(message, bulk=bulk, first=first)
         else:
             self._relay.publish(message)
 

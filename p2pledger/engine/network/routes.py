@@ -49,6 +49,7 @@ from p2pledger.primitives.chain.messages import (
     Ping,
     Pong,
 )
+from p2pledger.primitives.chain.votes import Certificate, Vote
 
 COLLECTING_WIRE_VERSION: Final = 2
 NEAR_ROUND_TRIP_MS: Final = 5
@@ -311,14 +312,26 @@ class Routes:
         """Note that a batch was sent to this node alone, which must forward it when it proposes the batch."""
         self._to_forward.put(digest, None)
 
+    def first_receiver(self, message: Block | Vote | Certificate) -> bytes:
+        """Return the key of the validator that should get a broadcast first; empty if the order does not matter.
+
+        On shared cores the receivers run one after another. No votes count before their collector has seen the block,
+        and a client's receipt waits for the maker of its batch.
+        """
+        if isinstance(message, Block):
+            return self._node.simplex.collector(message.header.view + 1) or b""
+        entry = self._node.chain.get(message.block) if isinstance(message, Certificate) else None
+        held = self._node.pool.open.get(entry.block.digests[0]) if entry is not None and entry.digests else None
+        return b"" if held is None else held.columns.maker
+
     def forward_batches(self, block: Block) -> None:
         """Broadcast the batches of a proposed block that their makers sent to this node alone."""
-        host = self._host
+        host, first = self._host, self.first_receiver(block)
         for digest in block.digests:
             held = self._node.pool.open.get(digest)
             if digest in self._to_forward and held is not None:
                 del self._to_forward[digest]
-                host.send_all(BatchMessage(held.data), bulk=True, but=held.columns.maker)
+                host.send_all(BatchMessage(held.data), bulk=True, but=held.columns.maker, first=first)
 
     def _send_own_batches(self, *, to_all: bool = False) -> None:
         node = self._node

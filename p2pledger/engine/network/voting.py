@@ -291,9 +291,10 @@ class SimplexExchange(BlockExchange):
         host = self._host
         match effect:
             case consensus.Broadcast(message):
-                if isinstance(message, consensus.Proposal):
-                    self._routes.forward_batches(message.block)
-                host.broadcast(_to_wire_message(message))
+                subject = message.block if isinstance(message, consensus.Proposal) else message
+                if isinstance(subject, Block):
+                    self._routes.forward_batches(subject)
+                host.broadcast(_to_wire_message(message), first=self._routes.first_receiver(subject))
                 if self._node.out.is_tracing:
                     self._trace_vote(message)
             case consensus.Send(to, message):

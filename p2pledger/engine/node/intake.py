@@ -523,6 +523,12 @@ class Intake:
         early, ordered = self._ineligible_digests(), self._chain.ordered_digests(entry)
         return not (self.pool.open.keys() - early if early else self.pool.open.keys()) <= ordered
 
+    def has_work_besides(self, entry: Entry) -> bool:
+        """Return whether this node's clients wait for any block, or a batch waits for another block than this one."""
+        if self._own_open_digests or self.submissions.size_bytes:
+            return True
+        return not self.pool.open.keys() <= entry.digests
+
     # --- 3: batches from peers ------------------------------------------------------------------------------------
 
     def may_forward(self, batch: bytes) -> bool | None:

@@ -7,7 +7,8 @@ What happens to a transaction here:
 2. When the engine asks for a block (``_try_build``) the leader names the digests of batches that it holds and that the
    parent's ancestry does not order yet. When it asks for a verdict (``_try_validate_proposals``) the node waits until
    it holds every batch and has executed the parent, and then compares (``proposals.py``).
-3. A block that the engine has accepted is executed on a branch (``_execute``), when its parent is.
+3. A block that the engine has accepted is executed on a branch (``_execute``), when its parent is. On a shared core,
+   a light block that nobody waits for here is executed only when it is final.
 4. A block that is final and executed becomes the new root (``_finalise``); its clients are told.
 
 The consensus *family* decides the pace, the tip and when verdicts apply. It is ``voting.py`` or ``heaviest.py``, which
@@ -84,6 +85,8 @@ _MAX_LOGGED_FAULTS: Final = 32
 _MAX_BOUNDED_WORK: Final = 50_000
 """The most work (about microseconds) of a block that may be executed in the event loop."""
 _MAX_BOUNDED_IN_PYTHON: Final = 32
+_MAX_POSTPONED_BYTES: Final = 16_384
+"""The size of the largest block whose execution may wait. A larger one could delay its child noticeably."""
 _SLOW_EXECUTION_MS: Final = 5_000
 _CLEANUP_INTERVAL_BLOCKS: Final = 256
 """The number of heights between two clean-ups of stale records on disk."""
@@ -666,8 +669,22 @@ class Node:
     def _try_execute(self) -> bool:
         """Start to execute the blocks that are ready. Return whether any job has run inline."""
         for entry in self.chain.executable_entries():
-            self._execute(entry)
+            if not self._can_execution_wait(entry):
+                self._execute(entry)
         return self.out.run_inline_jobs()
+
+    def _can_execution_wait(self, entry: Entry) -> bool:
+        """Return whether to leave a shared core to the other validators until this block is final.
+
+        That loses nothing while neither a client of this node nor a next block waits for the outcome.
+        """
+        if entry.final or not self._intake.works_once_per_view or self.genesis.engine != "simplex":
+            return False
+        if not entry.digests or self.pool.open_bytes > _MAX_POSTPONED_BYTES:
+            return False
+        if self._build_request is not None or self.chain.children(entry):
+            return False
+        return not self._intake.has_work_besides(entry)
 
     def _execute(self, entry: Entry) -> None:
         self._record_first_seen(entry)

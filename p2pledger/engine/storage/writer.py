@@ -125,8 +125,8 @@ class Writer:
     def _require_usable(self) -> None:
         if self._is_closed:
             raise StorageFailed("the store is closed", where=str(self._directory))
-        self._require_no_lost_file()
         if self._failure is not None:
+            self._require_no_lost_file()
             raise StorageFailed(
                 "the store cannot be used after an earlier failure", where=str(self._directory), why=str(self._failure)
             )

@@ -218,6 +218,8 @@ class Gate(Enum):
         self.since = since
         self.description = description
 
+    __hash__ = object.__hash__  # That of ``Enum`` is a Python function, and every block asks for it.
+
     def applies(self, rules_version: int) -> bool:
         """Return whether this change of behaviour is in force under a rules version."""
         return rules_version >= self.since

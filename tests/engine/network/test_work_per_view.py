@@ -1,15 +1,28 @@
 """A busy node handles its clients' submissions together, and keeps long work out of its event loop."""
 
+import sys
+from collections import Counter
+from pathlib import Path
+
 import pytest
 
+from p2pledger import core
 from p2pledger.engine.network.effects import Compute, Disconnect, Persist, Received, Send
 from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, InlineBudgetSet
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.effects import JobKind
-from p2pledger.primitives.chain.messages import Query, Submit, Submitted, decode_message
+from p2pledger.primitives.chain.messages import (
+    CertificateMessage,
+    Query,
+    Submit,
+    Submitted,
+    VoteMessage,
+    decode_message,
+)
 from p2pledger.primitives.chain.records import BatchRecord
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.market.offers import PlaceOffer
@@ -165,3 +178,61 @@ def test_the_block_after_one_with_many_python_transactions_leaves_the_event_loop
         network.submit(1, network.transfer())
         network.run(3_000)
         assert kinds == [JobKind.UNBOUNDED] * count
+
+
+def is_kind(payload, kind):
+    message = decode_message(payload)
+    return isinstance(message, CertificateMessage) and Certificate.decode(message.certificate).kind is kind
+
+
+def test_only_its_maker_executes_a_light_block_before_it_is_final(network):
+    height = network.peers[1].final_height
+    network.is_dropped = lambda number, session, payload: (
+        isinstance(decode_message(payload), VoteMessage)
+        and (Vote.decode(decode_message(payload).vote).kind is VoteKind.FINALISE)
+    )
+    network.submit(1, network.transfer())
+    network.run(10)
+    assert [peer.node.tip.block.height for peer in network.peers] == [height + 1] * 4
+    assert [peer.node.tip.outcome is not None for peer in network.peers] == [False, True, False, False]
+    network.run(2_000)  # A child needs it, although it never becomes final.
+    assert all(peer.node.head.entry.block.height > height for peer in network.peers)
+    network.is_dropped = lambda number, session, payload: False
+    network.run(10_000)
+    assert list(network.settled().values()) == [bytes(4)]
+    assert len({peer.final_version.root() for peer in network.peers}) == 1
+
+
+@pytest.mark.parametrize("maker", range(4))
+def test_the_maker_of_a_batch_gets_its_finalisation_first(network, maker):
+    sent = []
+    network.is_dropped = lambda number, session, payload: sent.append((number, session, payload))
+    network.submit(maker, network.transfer())
+    network.run(10)
+    collector, receiver = next((one, other) for one, other, payload in sent if is_kind(payload, VoteKind.FINALISE))
+    assert maker in (collector, receiver)
+
+
+@pytest.mark.skipif(not core.compiled, reason="the reference core is written in Python")
+def test_a_light_block_takes_few_python_calls(network):
+    """Latency on shared cores follows this count. Before raising the limit, look for work that need not be done."""
+    calls, package = Counter(), str(Path(core.__file__).parent)
+
+    def count(frame, event, _):
+        if event == "call" and frame.f_code.co_filename.startswith(package):
+            calls[frame.f_code.co_qualname] += 1
+
+    transfers, profiler = [network.transfer() for _ in range(9)], sys.getprofile()
+    network.submit(1, transfers.pop())  # Methods are generated at their first use.
+    network.run(200)
+    height = network.peers[1].final_height
+    sys.setprofile(count)
+    try:
+        for transfer in transfers:
+            network.submit(1, transfer)
+            network.run(200)
+    finally:
+        sys.setprofile(profiler)
+    blocks = network.peers[1].final_height - height
+    assert len(network.settled()) == 9
+    assert calls.total() / blocks / 4 < 1_150, calls.most_common(20)
