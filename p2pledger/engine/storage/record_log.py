@@ -48,7 +48,7 @@ from p2pledger.primitives.chain.records import (
     ValidatorProofRecord,
     VoteRecord,
 )
-from p2pledger.primitives.codec import decode_trusted, encode_trusted
+from p2pledger.primitives.codec import decode_trusted, encode, encode_trusted
 
 PAGE_BYTES: Final = 4_096
 LOG_BYTES: int = 4 * 1_048_576
@@ -126,7 +126,10 @@ def encode_records(records: Sequence[Record]) -> bytes:
     for record in records:
         tag, values = _LAYOUTS[type(record)]
         rows.append((tag, values(record)))
-    return encode_trusted(tuple(rows))
+    try:
+        return encode(rows)  # The core sizes its buffer first, so it is many times faster for batches.
+    except TypeError:  # A field is an enum member, for example.
+        return encode_trusted(rows)
 
 
 def damaged_log_error(why: str) -> DamagedStore:
