@@ -266,7 +266,8 @@ class BuildBlock(Effect):
     """Ask the node for a block. ``proof`` is copied into the header. A new ``BuildBlock`` replaces an unanswered one.
 
     Under Simplex, ``closing`` means that the parent ends an epoch and is not final yet, so the block must be empty.
-    ``time_ms`` is the block's time, or 0 to let the node choose one after the parent's.
+    ``time_ms`` is the block's time, or 0 to let the node choose one after the parent's. ``is_early`` means that the
+    parent is checked but not notarised yet. The node then executes it, and builds once it has a batch to order.
     """
 
     view: int
@@ -275,6 +276,7 @@ class BuildBlock(Effect):
     proof: bytes = b""
     closing: bool = False
     time_ms: int = 0
+    is_early: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -146,6 +146,14 @@ class Tally:
         slot = self._slots.get((kind, signer))
         return slot is not None and slot.checked and slot.vote.block == block and slot.vote.signature == signature
 
+    def verify_vote(self, kind: VoteKind, signer: int) -> tuple[bool, list[Effect]]:
+        """Return whether a valid vote of this kind and signer is stored, and any offence found in verifying it."""
+        slot = self._slots.get((kind, signer))
+        if slot is None:
+            return False, []
+        found = self._verify_slots([slot])
+        return slot.checked, found
+
     def add(self, sender: bytes, vote: Vote, *, checked: bool = False) -> list[Effect]:
         """Store a vote, and return any evidence or offences that it reveals.
 

@@ -48,10 +48,13 @@ from p2pledger.primitives.chain.messages import (
     BatchMessage,
     Ping,
     Pong,
+    QuorumDistance,
 )
 from p2pledger.primitives.chain.votes import Certificate, Vote
 
 COLLECTING_WIRE_VERSION: Final = 2
+EARLY_PROPOSAL_WIRE_VERSION: Final = 5
+"""Older nodes accept an early proposal too. But they wait a timeout for a withdrawn one, and blame its leader."""
 NEAR_ROUND_TRIP_MS: Final = 5
 """The longest round trip to a peer that is near."""
 MAX_ALL_TO_ALL_VALIDATORS: Final = 32
@@ -60,6 +63,9 @@ _DISTANT_MS_PER_VALIDATOR: Final = 1
 _OUTLIER_FACTOR: Final = 4
 _MIN_OUTLIER_MS: Final = 50
 """A leader's distance is no excuse if it exceeds this, and ``_OUTLIER_FACTOR`` times that of the nearest quorum."""
+_PASS_FACTOR: Final = 1.5
+_MIN_PASS_GAIN_MS: Final = 20
+"""A leader passes if its quorum distance exceeds that of a quorum of others by this, and by ``_PASS_FACTOR``."""
 _MAX_PINGS: Final = 8
 """The most pings in one distance measurement. A busy peer answers late, so one quick answer proves it near."""
 _PROBE_INTERVAL_VIEWS: Final = 64
@@ -119,6 +125,7 @@ class Routes:
         self._spare_cores = 0
         self._is_quorum_distant = False
         self._logged_collects: bool | None = None
+        self._logged_passes = False
         self._leaders_ahead = 1
         self._engine: Simplex | None = None
         """The engine that was given the current collectors; None after the sessions have changed."""
@@ -180,10 +187,43 @@ class Routes:
         keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects else ()
         self._node.simplex.set_collectors(frozenset(keys), announces=bool(able), overlaps=overlaps)
         self._engine.prefers_broadcast = bool(seated) and not collects
+        self._adapt_to_distance(self._engine, is_few_all_to_all=self._engine.prefers_broadcast and not overlaps)
         # A leader waits for a quorum only, so the most distant of many validators would miss every proposal.
         self._leaders_ahead = 2 if overlaps else 1
         allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _MAX_FORWARDED_BYTES // len(validators) ** 2)
         self._allowance_bytes = min(allowance_bytes, MAX_SMALL_PAYLOAD_BYTES) if keys else 0
+
+    def _adapt_to_distance(self, engine: Simplex, *, is_few_all_to_all: bool) -> None:
+        """Choose whether to propose early and to pass turns, and report this node's distance to the validators."""
+        own_ms = (self._quorum_distance_ms() or 0) if is_few_all_to_all else 0
+        engine.round_trip_ms = own_ms = own_ms if own_ms > NEAR_ROUND_TRIP_MS else 0
+        engine.proposes_early, reported = bool(own_ms), []
+        for member in engine.validators.members:
+            if (session := self._host.nodes.get(member.key)) is None:
+                continue
+            if session.identity.wire_version < EARLY_PROPOSAL_WIRE_VERSION:
+                engine.proposes_early = False
+            elif engine.allows_passing and session.sent_quorum_distance_ms != own_ms:
+                session.sent_quorum_distance_ms = own_ms
+                self._host.send(session, QuorumDistance(own_ms))
+            if session.quorum_distance_ms:
+                reported.append((session.quorum_distance_ms, member.weight))
+        others_ms, parameters = quorum_time_ms(reported, engine.validators.quorum), self._node.parameters
+        engine.passes_turns = (
+            others_ms is not None
+            and own_ms > max(_PASS_FACTOR * others_ms, others_ms + _MIN_PASS_GAIN_MS)
+            and not (parameters.block_reward or parameters.least_fee)  # A leader would give up its income.
+        )
+        if engine.passes_turns != self._logged_passes:
+            self._logged_passes = engine.passes_turns
+            fields = (("round_trip_ms", own_ms), ("others_ms", others_ms or 0))
+            self._host.emit(
+                Log("info", "leader_turns", (("turns", "passed" if engine.passes_turns else "taken"), *fields))
+            )
+
+    def on_quorum_distance(self, session: PeerSession, round_trip_ms: int) -> None:
+        """Record a peer's report. A lie can make this node pass only if honest validators are better placed too."""
+        session.quorum_distance_ms, self._engine = round_trip_ms, None
 
     def _choose_routing(self, seated: Sequence[PeerSession]) -> Routing:
         count = len(self._node.validators)

@@ -43,6 +43,7 @@ from p2pledger.primitives.chain.messages import (
     Ping,
     Pong,
     ProposalMessage,
+    QuorumDistance,
     VoteMessage,
     WantBlocks,
     WantCertificates,
@@ -113,6 +114,8 @@ class SimplexExchange(BlockExchange):
                 self._routes.on_ping(session, message)
             case Pong():
                 self._routes.on_pong(session, message)
+            case QuorumDistance(round_trip_ms):
+                self._routes.on_quorum_distance(session, round_trip_ms)
             case _:
                 raise PeerFault(f"a node may not send {type(message).__name__} here", code="wrong_role")
 

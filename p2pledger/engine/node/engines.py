@@ -39,6 +39,7 @@ def make_simplex(
     validators: Validators,
     quorum: int | None,
     faults: Faults,
+    allows_passing: bool = False,
 ) -> simplex.Simplex:
     """Create the Simplex engine that continues after the block ``final``, with that epoch's ``validators``."""
     return simplex.Simplex(
@@ -55,6 +56,7 @@ def make_simplex(
         view_timeout_cap_ms=genesis.parameters.view_timeout_cap_ms,
         last_height=Epochs(genesis).last_height(validators.epoch),
         may_vote=recovery.may_vote,
+        allows_passing=allows_passing,
         quorum=quorum,
         faults=faults,
     )

@@ -138,6 +138,11 @@ class ConsensusFamily(Protocol):
         """A number that changes when the node may send another batch, even if its last one is not ordered yet."""
         ...
 
+    @property
+    def batch_gap_ms(self) -> int:
+        """The time between the batches of one slot; 0 if the node sends only one in each."""
+        return 0
+
     def can_batch_wait(self, last_slot: int) -> bool:
         """Return whether a batch that is made at the next step of consensus would still reach the same block.
 

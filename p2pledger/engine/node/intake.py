@@ -72,6 +72,8 @@ _MAX_CHECK_BYTES: Final = 1_048_576
 """The size at which a check takes no more batches, so that its result is not delayed."""
 _MAX_CHECK_DELAY_MS: Final = 20
 """The longest time for which a submission waits to be checked together with others."""
+_MAX_BATCHES_PER_SLOT: Final = 4
+"""The most batches that leave one ``batch_gap_ms`` apart. Heavy load makes slots long, so its batches stay large."""
 _MAX_HOLD_MS: Final = 200
 """The longest time for which a submission waits for the next view (``is_holding``)."""
 _RETRY_MS: Final = 500
@@ -137,6 +139,7 @@ class Intake:
         self._window_cache: tuple[object, bool] = None, False
         self._last_batch_slot = -1
         """The family's ``batch_slot`` when the last own batch was made."""
+        self._last_batch_ms = self._batches_in_slot = 0
         self._unsigned_batches: deque[tuple[list[bytes], tuple[ClientSegment, ...]]] = deque()
         """Batches that wait for an external signer. Nothing is admitted meanwhile, so the mempool bounds them."""
         self._own_open_digests: set[bytes] = set()
@@ -186,7 +189,7 @@ class Intake:
         if oldest_ms is not None and self._lane_has_room() and not self._is_window_full():
             delayed_ms = oldest_ms + self._family.batch_delay_ms(self._parameters)
             yield delayed_ms
-            wanted_ms = self._family.batch_due_ms
+            wanted_ms = self._batch_due_ms
             if wanted_ms is not None and self._out.now_ms < wanted_ms < delayed_ms:
                 yield wanted_ms
         if self._may_stall():
@@ -370,7 +373,7 @@ class Intake:
             return since_ms + _MAX_HOLD_MS
         if self.submissions.waiting_count >= _CHECK_THRESHOLD_TRANSACTIONS:
             return since_ms
-        wanted_ms = self._family.batch_due_ms
+        wanted_ms = self._batch_due_ms
         if wanted_ms is None:
             return since_ms
         if self._is_own_batch_pending():
@@ -444,7 +447,8 @@ class Intake:
         If none of this node's batches is unordered, a batch closes just in time for the next block. A lone trade then
         loses no time, and trades that arrive during a view travel together. Otherwise a batch closes in the next view,
         when it is full, or after ``batch_delay_ms``, so load increases the size of batches rather than their number. It
-        waits for a running check, to include those transactions.
+        waits for a running check, to include those transactions. Among distant validators a few batches leave in each
+        view, since the node cannot tell which of them is the last to reach the leader in time.
         """
         now_ms, mempool = self._out.now_ms, self.submissions.mempool
         oldest_ms = mempool.oldest_ms
@@ -486,7 +490,9 @@ class Intake:
     def _make_batch(self, transactions: list[bytes], segments: tuple[ClientSegment, ...]) -> bool:
         """Sign and send a batch. If the signer fails, return False and keep the transactions until it is back."""
         self._sequence += 1
-        self._last_batch_slot = self._family.batch_slot
+        slot = self._family.batch_slot
+        self._batches_in_slot = self._batches_in_slot + 1 if slot == self._last_batch_slot else 1
+        self._last_batch_slot, self._last_batch_ms = slot, self._out.now_ms
         epoch = self._family.validators.epoch
         if epoch != self._admitted_epoch and not self.maker_authoriser(self._own_key, epoch):
             epoch = self._admitted_epoch
@@ -505,12 +511,19 @@ class Intake:
         self._own_open_digests.add(held.digest)
         return True
 
+    @property
+    def _batch_due_ms(self) -> int | None:
+        due_ms, gap_ms = self._family.batch_due_ms, self._family.batch_gap_ms
+        return max(due_ms, self._last_batch_ms + gap_ms) if gap_ms and due_ms is not None else due_ms
+
     def _is_too_early_for_batch(self) -> bool:
-        wanted_ms = self._family.batch_due_ms
+        wanted_ms = self._batch_due_ms
         return wanted_ms is not None and self._out.now_ms < wanted_ms
 
     def _is_own_batch_pending(self) -> bool:
         if self._last_batch_slot != self._family.batch_slot:
+            return False
+        if self._batches_in_slot < _MAX_BATCHES_PER_SLOT and self._family.batch_gap_ms:
             return False
         return self.has_own_unordered_batch()
 

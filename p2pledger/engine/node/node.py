@@ -642,7 +642,15 @@ class Node:
         if build is None or not self.may_produce:
             return False
         parent = self.chain.get(build.parent.id)
-        if parent is None or parent.outcome is None:
+        if parent is None:
+            return False
+        if build.is_early and not parent.accepted:
+            if not self._intake.has_unordered_batch(parent):
+                return False
+            if parent.outcome is None and not parent.executing:
+                self._execute(parent)
+                return bool(self.out.inline_jobs)
+        if parent.outcome is None:
             return False
         is_needed = build.needed or self._has_pending_change(parent) or self._has_due_tasks(parent)
         is_empty = not is_needed and not self._intake.has_unordered_batch(parent)

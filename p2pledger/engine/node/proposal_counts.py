@@ -134,11 +134,13 @@ class ProposalCounts:
                 if was_present and (record.epoch, record.view) not in self._timeout_outcomes:
                     if len(self._timeout_outcomes) < _MAX_OBSERVATIONS:
                         self._timeout_outcomes[record.epoch, record.view] = self._classify_nullified_view(
-                            record.view, view_timeout_ms
+                            engine, record.view, view_timeout_ms
                         )
         self._view = engine.view
 
-    def _classify_nullified_view(self, view: int, view_timeout_ms: int) -> str:
+    def _classify_nullified_view(self, engine: Simplex, view: int, view_timeout_ms: int) -> str:
+        if engine.is_withdrawn(view):
+            return _EXCUSED
         home, validators, tip = self._host, self._family.validators, self._family.tip
         leader, own_key = validators.leader(view), home.keypair.public_key
         note = self._observations.get((view, validators.members[leader].key))

@@ -29,6 +29,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.ledger.outcome import TASKS_POSSIBLY_RUN
+from p2pledger.engine.ledger.rules_in_force import activations
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Effect, Halt, Stage
@@ -47,7 +48,9 @@ __all__: list[str] = []
 MANY_VALIDATORS: Final = 16
 """The number of validators from which a node limits its all-to-all messages, even at the cost of latency."""
 _BATCH_TRANSIT_MS: Final = 6
-"""The time allowed for a batch to reach the next leader and be checked; at most half the block interval."""
+"""The time allowed for a batch to reach a near leader and be checked; at most half the block interval."""
+_BATCHES_PER_ROUND_TRIP: Final = 24
+"""How many batches distant validators may send together in one round trip. Four then lose a few percent of latency."""
 _STEADY_LOAD_GAP_MS: Final = 25
 """The longest gap between non-empty blocks that counts as steady load.
 
@@ -106,9 +109,22 @@ class SimplexFamily(ConsensusFamily):
             validators=self.validators,
             quorum=self._quorum,
             faults=self._faults,
+            allows_passing=self._allows_passing(),
         )
         if self._withholds_votes:
             self.engine.withhold_votes()
+
+    def _allows_passing(self) -> bool:
+        """Return whether this epoch's leaders may pass their turns.
+
+        All nodes must agree, so a rules version that only their rules files activate does not count.
+        """
+        home = self._host
+        activated = [
+            version for version, epoch in activations(home.final_version).items() if epoch <= self.validators.epoch
+        ]
+        version = max([home.genesis.block.header.protocol_version, *activated])
+        return Gate.PASSED_TURNS.applies(version) and len(self.validators) < MANY_VALIDATORS
 
     def withhold_votes(self, *, withholds: bool) -> None:
         self._withholds_votes = withholds
@@ -152,7 +168,12 @@ class SimplexFamily(ConsensusFamily):
         begun_ms = min(self.tip.block.header.time_ms - offset_ms, self._tip_changed_ms)
         if (proposed := self.engine.proposed_block) is not None and (entry := self._chain.get(proposed.id)) is not None:
             begun_ms = max(begun_ms, min(proposed.header.time_ms - offset_ms, entry.seen_ms))
-        return begun_ms + self._interval_ms - min(_BATCH_TRANSIT_MS, self._interval_ms // 2)
+        transit_ms = min(_BATCH_TRANSIT_MS, self._interval_ms // 2) + self.engine.round_trip_ms // 2
+        return begun_ms + self._interval_ms - transit_ms
+
+    @property
+    def batch_gap_ms(self) -> int:
+        return self.engine.round_trip_ms * len(self.validators) // _BATCHES_PER_ROUND_TRIP
 
     @property
     def batch_slot(self) -> int:
@@ -253,10 +274,12 @@ class SimplexFamily(ConsensusFamily):
             self.tip, self._tip_changed_ms = entry, self._host.out.now_ms
             if entry.digests:
                 self._non_empty_block_times_ms = self._non_empty_block_times_ms[1], entry.block.header.time_ms
+        if entry.outcome is not None:  # It may have been executed for an early proposal.
+            self.on_executed(entry)
 
     def on_executed(self, entry: Entry) -> None:
         header, head = entry.block.header, self._host.head.entry.block.header
-        if header.view > head.view and not self._is_past_epoch_end(header.height):
+        if entry.accepted and header.view > head.view and not self._is_past_epoch_end(header.height):
             self._host.move_head(entry, "the newest notarised block that is executed")
 
     def on_execution_failed(self, fault: PeerFault, sentence: str) -> Effect:
@@ -284,7 +307,9 @@ class SimplexFamily(ConsensusFamily):
         self._epoch_end = None
         epoch = home.epochs.epoch_after(ended.block.height)
         self.validators = home.epochs.validators(home.final_version, epoch)
-        self.engine = self.engine.next_epoch_engine(self.validators, home.epochs.last_height(epoch))
+        self.engine = self.engine.next_epoch_engine(
+            self.validators, home.epochs.last_height(epoch), allows_passing=self._allows_passing()
+        )
         seat = self.validators.signer_index(home.keypair.public_key) is not None
         fields = (("epoch", epoch), ("height", ended.block.height), ("validators", len(self.validators)))
         home.out.log("info", "epoch", *fields, ("votes", str(seat).lower()))

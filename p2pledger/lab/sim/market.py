@@ -93,6 +93,7 @@ class Market:
         depth: int = 16,
         business: bool = False,
         rules: int = FIRST_RULES,
+        epoch_blocks: int = 0,
     ) -> None:
         """Build the genesis. ``interval_ms`` is a chain engine's target block time, and ``depth`` its
         ``finality_depth``.
@@ -122,7 +123,7 @@ class Market:
                 Member(name, Policy.of(self.keys[name].public_key), roles.get(name, ("broker",))) for name in names
             ),
             registers=(Register("CSDC", "depository", "Bonds"), Register("BANK", "bank", "Money")),
-            parameters=self._parameters(validators, interval_ms, depth),
+            parameters=self._parameters(validators, interval_ms, depth, epoch_blocks or _EPOCH_BLOCKS),
             money=tuple(Money(genesis_account_id(name), _MONEY) for name in names) if self._has_money else (),
             stakes=tuple(
                 Stake(account_of_key(key), _STAKE, key)
@@ -146,10 +147,10 @@ class Market:
         self._made: list[Order] = []
         self._staked: list[tuple[str, bytes]] = []
 
-    def _parameters(self, validators: int, interval_ms: int, depth: int) -> Parameters:
+    def _parameters(self, validators: int, interval_ms: int, depth: int, epoch_blocks: int) -> Parameters:
         # Epochs are short: whoever is convicted is to be out before a world ends.
         parameters = Parameters(
-            view_timeout_ms=400, view_timeout_cap_ms=3_200, drop_after_ms=30_000, epoch_blocks=_EPOCH_BLOCKS
+            view_timeout_ms=400, view_timeout_cap_ms=3_200, drop_after_ms=30_000, epoch_blocks=epoch_blocks
         )
         if self._engine != "simplex":
             parameters = replace(

@@ -13,23 +13,19 @@ clocks, timers, messages on their way, disks or crashes; it holds only what safe
   would change nothing: an honest vote for a block that never gets enough of them only binds whoever cast it, as one for
   the second block does.
 * An honest validator that crashes and comes back remembers its votes, for each is on the disk before it is sent, and
-  may have forgotten all else. So its votes are all there is to it: its *view* is the highest that they speak of. It
-  moves on when it votes there: whoever enters a view and says nothing yet may still vote in the old one, as it may
-  after a crash. Slowness and timeouts are the same thing: any vote may come late, and nobody is obliged to cast one.
+  may have forgotten all else. So its votes are all there is to it, and a vote in one view forbids none in another.
+  Slowness and timeouts are the same thing: any vote may come late, and nobody is obliged to cast one.
 
 **What an honest validator may do**, at any time:
 
     vote       in view v, if                                                                              rule
-    notarise   v = 1 or a certificate of v - 1 exists; it has not voted in a later view;
-               it has not notarised in v;                                                                 ONE_BLOCK
+    notarise   v = 1 or a certificate of v - 1 exists; it has neither notarised nor finalised in v;       ONE_BLOCK
                the block's parent is notarised, or the genesis,                                           PARENT
                and every view between the parent's and v is nullified                                     GAP
-    propose    the same, as leader of v who has neither proposed nor nullified in v: the vote makes the block
-    nullify    v = 1 or a certificate of v - 1 exists; it has not voted in a later view; it has neither
-               nullified nor finalised in v
+    propose    the same, as leader of v who has not voted in v: the vote makes the block. It may propose
+               *early*, on a parent that is only proposed, unless it forms a quorum with the faulty ones
+    nullify    it has neither nullified nor finalised in v, which need not have begun: a *passed* turn
     finalise   the block of v is notarised; it has neither finalised nor nullified in v                   EXCLUSIVE
-
-(a finalise vote in v counts as a vote in v + 1 here: whoever casts it has seen the certificate that leads there)
 
 and a certificate needs a quorum (QUORUM). Each rule can be left out, to see that the search then finds what it is for.
 
@@ -47,9 +43,9 @@ and a certificate needs a quorum (QUORUM). Each rule can be left out, to see tha
   is which, have the same future up to names. A leader is told from the others only while its proposal is still to
   come: that is a mark in its word, and goes with its words wherever they go. So of all states that become equal by
   renaming, one is kept: the honest words sorted, and the least over the exchanges of twin blocks.
-* *Order of views.* Only votes in the newest voted view and the next one are explored. Nothing that a vote of view v
-  needs (certificates of lower views, the notarisation of v) is made of votes of later views, and an own later vote can
-  only forbid an earlier one. So every set of votes that can be cast at all can be cast view by view: sort the run by
+* *Order of views.* Only votes in the newest voted view and later ones are explored. Nothing that a vote of view v
+  needs (blocks and certificates of lower views, the notarisation of v) is made of votes of later views.
+  So every set of votes that can be cast at all can be cast view by view: sort the run by
   view, keeping the order inside a view, and every step is still allowed. ``in_order=False`` explores all orders; the
   sets of votes are the same, reached by more ways.
 * *What is over* (``condensed=True``). In that order, views below the newest voted one get no more votes: all that the
@@ -225,31 +221,29 @@ class Model:
         """
         words, parents = self.words(state), state >> self._parents_at
         certified = self.certificates(words)
-        first, last = 1, self.views
-        if self._in_order:
-            first = self._newest(words)
-            last = min(last, first + 1)
         steps: list[Step] = []
-        for view in range(first, last + 1):
+        for view in range(self._newest(words) if self._in_order else 1, self.views + 1):
             at = self._at(view)
             entered = view == 1 or bool(certified >> (at - _VIEW_BITS) & _LEADS_ON)
             by_faulty = view % self.nodes in self.faulty
-            proposed = [self.parent_of(parents, 2 * view - 1 + block) is not None for block in (0, 1)]
-            permitted = self._permitted(certified, parents, view) if entered else []
+            proposed = [self.parent_of(parents, 2 * view - 1 + block) for block in (0, 1)]
+            permitted = self._permitted(certified, parents, view, self._without is Rule.PARENT) if entered else []
+            early = self._permitted(certified, parents, view, True) if self.missing > 1 else permitted
             notarised = [block for block in (0, 1) if certified >> at & _NOTARISE[block]]
             for place, word in enumerate(words):
                 if not alike and place and word == words[place - 1]:
                     continue
                 votes = word >> at & _VOTES
-                if entered and not votes & _ANY_FINALISE and not word >> (at + _VIEW_BITS) & self._all_votes:
+                if not votes & _ANY_FINALISE:
                     if not votes & _ANY_NOTARISE or self._without is Rule.ONE_BLOCK:
                         for block in (0, 1):
-                            if proposed[block]:
-                                # Certificates never vanish: what was permitted when it was proposed still is.
-                                if not votes & _NOTARISE[block]:
+                            if proposed[block] is not None:
+                                if proposed[block] in permitted and not votes & _NOTARISE[block]:
                                     steps.append(Step(place, "notarise", view, block, None))
-                            elif (by_faulty and (block == 0 or proposed[0])) or (block == 0 and word >> at & _LEADS):
+                            elif by_faulty and (block == 0 or proposed[0] is not None):
                                 steps.extend(Step(place, "notarise", view, block, parent) for parent in permitted)
+                            elif block == 0 and word >> at & _LEADS:
+                                steps.extend(Step(place, "notarise", view, block, parent) for parent in early)
                     if not votes & _NULLIFY:
                         steps.append(Step(place, "nullify", view, 0, None))
                 if not votes & _ANY_FINALISE and (not votes & _NULLIFY or self._without is Rule.EXCLUSIVE):
@@ -263,16 +257,17 @@ class Model:
             union |= word
         return max(1, -(-(union & self._all_votes).bit_length() // _VIEW_BITS))
 
-    def _permitted(self, certified: int, parents: int, view: int) -> list[int]:
-        """Return the numbers of the blocks that may be the parent of a block of ``view``; 0 is the genesis."""
+    def _permitted(self, certified: int, parents: int, view: int, takes_proposed: bool) -> list[int]:
+        """Return the numbers of the blocks that may be the parent of a block of ``view``; 0 is the genesis.
+
+        With ``takes_proposed``, a parent need not be notarised.
+        """
         found: list[int] = []
         for below in range(view - 1, 0, -1):
             held = certified >> self._at(below)
             for block in (0, 1):
                 number = 2 * below - 1 + block
-                if held & _NOTARISE[block] or (
-                    self._without is Rule.PARENT and self.parent_of(parents, number) is not None
-                ):
+                if held & _NOTARISE[block] or (takes_proposed and self.parent_of(parents, number) is not None):
                     found.append(number)
             if not held & _NULLIFY and self._without is not Rule.GAP:
                 return found
@@ -293,9 +288,8 @@ class Model:
                         if not certified >> self._at((number + 1) // 2) & _NOTARISE[(number + 1) % 2]:
                             parents &= ~(self._parent << (number - 1) * self._parent_bits)
         bit = {"notarise": _NOTARISE[step.block], "nullify": _NULLIFY, "finalise": _FINALISE[step.block]}[step.kind]
-        # With its vote it has moved on from the views below, and has used or lost its turn to lead this one.
-        over = ((1 << (at + _VIEW_BITS)) - 1) & ~self._all_votes
-        words[step.place] = words[step.place] & ~over | bit << at
+        # With its vote it has used or lost its turn to lead this view.
+        words[step.place] = words[step.place] & ~(_LEADS << at) | bit << at
         if step.parent is not None:
             parents |= (step.parent + 1) << (2 * step.view - 2 + step.block) * self._parent_bits
         return self.pack(words, parents)

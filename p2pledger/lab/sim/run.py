@@ -57,6 +57,8 @@ _GRACE_S: Final = 30
 _VERDICT_S: Final = 60
 _GRACE_AFTER_ATTACK_S: Final = 1_200
 """A node asks for withheld data at doubling intervals. This lies between the rounds at 1,024 and 2,048 s."""
+CONSENSUS_PATHS: Final = ("early_proposal", "withdrawn_proposal", "own_pass", "followed_pass", "passed_view")
+"""The counters of ``Simplex`` that a run reports."""
 _MOST_EVENTS: Final = 400_000
 _TABLES: Final = max(Table) + 1
 _ALL_ROWS: Final = 1_000_000
@@ -119,6 +121,7 @@ class Run:
             depth=scenario.depth,
             business=scenario.business,
             rules=scenario.rules_version,
+            epoch_blocks=scenario.epoch_blocks,
         )
         self.genesis = self.market.genesis
         self._chance = stream(seed, "run")
@@ -494,6 +497,7 @@ class Run:
                 return False
             self._look_at_bounds()
             self._record_skipped_leaders()
+            self._record_consensus_paths()
         return True
 
     @staticmethod
@@ -536,6 +540,13 @@ class Run:
                 weight = sum(member.weight for member in node.validators.members if member.key in skipped)
                 if weight and 3 * weight >= node.validators.total_weight:
                     self.evidence.breaches.append(("progress", machine.name, "it skips a third of the weight"))
+
+    def _record_consensus_paths(self) -> None:
+        """Record which optional paths the honest Simplex engines have taken."""
+        for machine in self.honest:
+            if isinstance(machine.peer, Peer) and self.genesis.engine == "simplex":
+                for name in (+machine.peer.node.simplex.counters).keys() & CONSENSUS_PATHS:
+                    self.evidence.reached[f"consensus: {name}"] = 1
 
     def _look_at_bounds(self) -> None:
         for machine in self.honest:

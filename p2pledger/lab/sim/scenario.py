@@ -17,7 +17,7 @@ from typing import Final
 
 from p2pledger.engine.network.routes import Routing
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS, Assumption
-from p2pledger.lab.sim.byzantine import TWINS, villains_of
+from p2pledger.lab.sim.byzantine import SABOTEUR, TWINS, villains_of
 from p2pledger.lab.sim.injected_faults import PLANTS, Plant
 from p2pledger.lab.sim.links import DISTRIBUTIONS
 from p2pledger.lab.sim.random_streams import stream
@@ -56,6 +56,9 @@ DEGRADATIONS: Final = {
 }
 """The faults of a half-working validator, with their amounts (``Scenario.with_degradations``)."""
 _DEGRADED_US: Final = 15_000_000
+_DISTANT_ORDERS_PER_S: Final = 25
+_DISTANT_LATENCY_US: Final = 10_000
+_REMOTE_LINE_US: Final = 35_000
 LOSES_SEAT: Final = ("wipe", "leave", *LOSES_VOTES)
 """The faults after which a validator never votes again."""
 ROUTINGS: Final = {"by distance": None, "wire version 1": None, **{routing.value: routing for routing in Routing}}
@@ -161,6 +164,8 @@ class Scenario:
     """The rules version of the genesis; None selects the default of ``rules_version``."""
     replaced: tuple[str, ...] = ()
     """The nodes whose seats begin with an old key. That key runs on a further machine, and never stops voting."""
+    epoch_blocks: int = 0
+    """The length of a Simplex epoch; 0 selects a short one."""
 
     @property
     def rules_version(self) -> int:
@@ -206,6 +211,31 @@ class Scenario:
             places = tuple(chance.sample(honest, 2 if kind == "cut link" else 1))
             added.append(Fault(kind, begin_us, end_us, places, chance.choice(DEGRADATIONS[kind])))
         return replace(longer, faults=(*self.faults, *added))
+
+    def with_distance(self) -> Scenario:
+        """Spread the validators out and load them, so that they propose early and one passes its turns. Simplex only.
+
+        Half of the Byzantine nodes become saboteurs, twins aside. A saboteur may join if the network tolerates it.
+        """
+        chance = stream(self.seed, "distance")
+        remote = Fault("slow line", 0, self.healed_us, (chance.choice(self.names[: self.validators]),), _REMOTE_LINE_US)
+        villains = [(name, kind if kind == TWINS else chance.choice((kind, SABOTEUR))) for name, kind in self.villains]
+        busy = {name for fault in self.faults if len(fault.places) == 1 for name in fault.places} | self.faulty
+        free = [name for name in self.names[: self.validators] if name not in busy]
+        has_room = len(self.faulty) < self.assumption.adversaries(self.validators) and not self.real_storage
+        if free and has_room and chance.randrange(3):
+            villains.append((chance.choice(free), SABOTEUR))
+        return replace(
+            self,
+            latency_us=_DISTANT_LATENCY_US,
+            jitter_us=chance.choice((0, _DISTANT_LATENCY_US // 4, _DISTANT_LATENCY_US)),
+            faults=(remote, *self.faults),
+            villains=tuple(villains),
+            routing=("all-to-all",) if chance.randrange(5) else self.routing,
+            orders=_DISTANT_ORDERS_PER_S * self.duration_us // 1_000_000,
+            profile="consortium",  # Leaders that earn fees pass no turns.
+            epoch_blocks=chance.choice((40, 70, 1_000)),
+        )
 
     @classmethod
     def draw(

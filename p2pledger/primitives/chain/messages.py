@@ -297,6 +297,14 @@ class Pong(Message):
 
 
 @dataclass(frozen=True, slots=True)
+class QuorumDistance(Message):
+    """The sender's round trip to its nearest quorum, or 0 if that is near or unknown. (Wire version 5.)"""
+
+    type: ClassVar[int] = 27
+    round_trip_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class Probe(Message):
     """Asks how far the chain has got; answered by a Confirmation (``network/freshness.py``). (Wire version 2.)
 
@@ -611,6 +619,7 @@ _MESSAGE_TYPES: Final[dict[int, type[Message]]] = {
         BatchForLeader,
         Ping,
         Pong,
+        QuorumDistance,
         Probe,
         Confirmation,
         BatchHead,

@@ -210,6 +210,8 @@ class Gate(Enum):
 
     BUNDLES = 9, "Up to 256 independent transactions can share one signature."
 
+    PASSED_TURNS = 9, "Under Simplex, a distant leader can have its view nullified in advance."
+
     APPLICATIONS = 9, "A genesis can name a Python application, which the validators run and a vote can upgrade."
 
     MESSAGE_DEFINITIONS = 9, "A bylaw that names ISO 20022 or FIX definitions must be well formed."

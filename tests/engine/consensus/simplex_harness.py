@@ -19,6 +19,7 @@ from p2pledger.engine.consensus.engine import (
 from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import VoteRecord
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
@@ -54,15 +55,20 @@ class SimplexHarness:
         keypair: Keypair | None = None,
         may_vote: bool = True,
         observer: bool = False,
+        validators: Validators = VALIDATORS,
+        last_height: int | None = None,
+        allows_passing: bool = False,
     ) -> None:
         self.engine = Simplex(
             network_id=NETWORK,
-            validators=VALIDATORS,
+            validators=validators,
             keypair=None if observer else keypair or KEYPAIRS[signer],
             recovered=recovered or RecoveredState.at_genesis(GENESIS),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
+            last_height=last_height,
             may_vote=may_vote,
+            allows_passing=allows_passing,
         )
         self.now_ms = 0
         self.timer_ms: int | None = None

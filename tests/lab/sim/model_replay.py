@@ -5,7 +5,7 @@ is drawn, and the engine that would cast it is given what it needs for it, and n
 there, the block's ancestors, the proposal, or a timer. An engine is in more of a hurry than the model: on its way it
 may cast other votes, and then perhaps not the one that was drawn. All of them must be allowed where the path stands,
 and become part of the path. Now and then an engine is restarted from what a disk may have kept, or told of a final
-block.
+block. In every other path the engines propose early, and follow leaders that pass their turns.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from p2pledger.engine.consensus.engine import (
     ProposalArrived,
     SetTimer,
     TimerFired,
+    VoteArrived,
     WantBlock,
     WorkChanged,
 )
@@ -66,6 +67,7 @@ class Replay:
         self.model = Model(views=views, faulty=(faulty,), in_order=False)
         self.state = self.model.start
         self.random = random.Random(seed)
+        self.is_pipelined = bool(seed % 2)
         self.forgetful = forgetful
         """Restarted engines have lost their votes, as no engine may."""
         self.counts: Counter[str] = Counter()
@@ -92,7 +94,9 @@ class Replay:
             recovered=RecoveredState.from_records(self.finals[node], self.disks[node]),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
+            allows_passing=self.is_pipelined,
         )
+        self.engines[node].proposes_early = self.is_pipelined
         self.obey(node, self.engines[node].start(self.now_ms[node]))
         self.tell(node, WorkChanged(True))
 
@@ -152,6 +156,8 @@ class Replay:
         self.state = after
         self.cast.setdefault((vote.kind, vote.view, vote.block), {})[node] = vote
         self.counts[kind] += 1
+        if vote.view > self.engines[node].view:
+            self.counts[f"{kind} ahead"] += 1
 
     # --- what exists ------------------------------------------------------------------------------------------------
 
@@ -190,10 +196,12 @@ class Replay:
             elif chance < 0.08:
                 self.hear_of_final(node)
             else:
-                moves = self.model.moves(self.state)
+                moves = [move for move in self.model.moves(self.state) if self.is_within_reach(move[0])]
                 if not moves:
                     break
-                step, after = self.random.choice(moves)
+                # An early proposal needs a view without nullify votes, which an even draw would make rare.
+                weights = [5 if self.is_pipelined and step.kind == "notarise" else 1 for step, _ in moves]
+                step, after = self.random.choices(moves, weights)[0]
                 node = self.model.honest[step.place]
                 before = self.state
                 self.attempt(node, step)
@@ -208,6 +216,38 @@ class Replay:
             self.counts["paths with a final block"] += 1
             for node in self.model.honest:
                 assert self.engines[node].final.id == final.block, f"node-{node} is not where the model is"
+
+    def is_within_reach(self, step: Step) -> bool:
+        """The model allows more than an engine does: votes in views that it has left, and most votes ahead."""
+        node = self.model.honest[step.place]
+        if step.kind == "finalise":
+            return True
+        if step.view < self.engines[node].view:
+            return False
+        if self.is_ahead(node, step):
+            return True
+        if (
+            step.parent
+            and self.numbers.get(getattr(self.notarisation((step.parent + 1) // 2), "block", b"")) != step.parent
+        ):
+            return False
+        return all(self.ending(view) for view in range(1, step.view))
+
+    def is_ahead(self, node: int, step: Step) -> bool:
+        """Whether the engine can cast this vote before its view begins."""
+        if not self.is_pipelined or step.view <= self.engines[node].view:
+            return False
+        if step.kind == "nullify":
+            return self.pass_of(step.view) is not None
+        return node in self.builds and self.builds[node].view == step.view and step.parent is not None
+
+    def pass_of(self, view: int) -> Vote | None:
+        if view % 4 in self.model.faulty:
+            return make_vote(KEYPAIRS, view % 4, VoteKind.NULLIFY, view)
+        return self.cast.get((VoteKind.NULLIFY, view, ZERO_HASH), {}).get(view % 4)
+
+    def ending(self, view: int) -> Certificate | None:
+        return self.notarisation(view) or self.certificate(VoteKind.NULLIFY, view)
 
     def restart(self, node: int) -> None:
         """From a disk that kept every vote and all before it; what was written after the last vote may be lost."""
@@ -230,6 +270,12 @@ class Replay:
         if step.kind == "finalise":
             self.hear(node, self.notarisation(step.view))
             return
+        if self.is_ahead(node, step):
+            if step.kind == "notarise":
+                self.propose(node, step)
+            else:
+                self.tell(node, VoteArrived(KEYPAIRS[step.view % 4].public_key, self.pass_of(step.view)))
+            return
         parent: int | None = 0
         if step.kind == "notarise":
             parent = step.parent
@@ -245,6 +291,8 @@ class Replay:
         if engine.view < step.view:
             ways = [self.certificate(VoteKind.NULLIFY, step.view - 1), self.notarisation(step.view - 1)]
             self.hear(node, self.random.choice([way for way in ways if way is not None]))
+        while engine.view < step.view:  # With passed turns, a nullification ends only its own view.
+            self.hear(node, self.ending(engine.view))
         if engine.view != step.view:
             return
         if step.kind == "nullify":

@@ -180,6 +180,7 @@ def test_real_engines_vote_as_the_model_allows(faulty: int) -> None:
     assert counts["as drawn"] > 2 * (counts["otherwise"] + counts["nothing"]), "the engine takes most ways of the model"
     assert counts["paths with a final block"] > 30
     assert min(counts[kind] for kind in ("notarise", "nullify", "finalise", "restarts")) > 60
+    assert min(counts["notarise ahead"], counts["nullify ahead"]) > 10
 
 
 def test_an_engine_that_forgets_its_votes_is_caught() -> None:

@@ -71,6 +71,12 @@ _FALLBACK_VIEWS: Final = 256
 
 With few validators, one cut link would fail a collector in every rotation.
 """
+_CAUTIOUS_VIEWS: Final = 256
+"""[D] The number of views in which a leader proposes nothing early, after it has lost a turn that way."""
+_MAX_PASS_VIEWS: Final = 64
+"""[D] How many views ahead a validator may vote to nullify a passed turn. All validators must use the same number."""
+_PASS_VIEWS: Final = _MAX_PASS_VIEWS // 2
+"""[D] How many views ahead a leader passes its turn. Two rounds of messages must fit in, and the others may lag."""
 _COLLECTOR_VIEW_OFFSETS: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
 """[D] For each kind of vote, which leaders collect it: 1 means the next view's leader, and 2 the one after."""
 
@@ -82,6 +88,7 @@ class Simplex(Engine):
     blocks and signs nothing. ``recovered`` is its initial state (``RecoveredState.at_genesis`` the first time).
     ``last_height`` is the height with which the epoch ends; None for one that never does. ``previous`` is the
     certificate that ended the epoch before, for peers that are still in it (``next_epoch_engine`` passes it on).
+    ``allows_passing`` lets leaders pass their turns, and must be the same for all validators of the epoch.
     ``quorum`` and ``faults`` exist for tests only: they replace the quorum of the validators, or break a rule, to prove
     that the simulator's checkers notice the consequences.
     """
@@ -98,6 +105,7 @@ class Simplex(Engine):
         last_height: int | None = None,
         previous: Certificate | None = None,
         may_vote: bool = True,
+        allows_passing: bool = False,
         quorum: int | None = None,
         faults: Faults = NO_FAULTS,
     ) -> None:
@@ -125,7 +133,7 @@ class Simplex(Engine):
         self._effects_before_persist: list[Effect] = []
         """The effects that precede this step's ``Persist``."""
         self.counters: Counter[str] = Counter()
-        """Counts of ignored inputs, by reason."""
+        """Counts of ignored inputs, by reason, and of early proposals and passed turns."""
 
         # The chain: what is final, what proves it, and what is above it.
         own_blocks = [block for block in recovered.blocks if block.header.epoch == self._epoch]
@@ -168,6 +176,14 @@ class Simplex(Engine):
         self.prefers_broadcast = False
         """[D] Whether the node votes all-to-all by choice, and not for lack of collectors."""
         self._collects_from_view = 0
+        self.round_trip_ms = 0
+        """[D] The round trip to a quorum, if a few distant validators vote all-to-all; otherwise 0."""
+        self.proposes_early = False
+        """[D] Whether this validator may propose on a block for which it has voted, before that is notarised."""
+        self._early_from_view = 0
+        self.allows_passing = allows_passing
+        self.passes_turns = False
+        """[D] Whether this validator gives up its turns in advance, because the others are better placed to lead."""
         self.detours: Mapping[bytes, Container[bytes]] = {}
         """[D] By peer: the validators that it cannot reach. Their proposals and certificates are passed on to it."""
 
@@ -232,7 +248,12 @@ class Simplex(Engine):
         newest = self._previous_epoch_certificate if self._final_certificate is None else self._final_certificate
         found = [] if newest is None else [newest]
         if not self._ended:
-            found.extend(self._rounds.certificates(self._view - 1))
+            first = last = self._view - 1
+            if self.allows_passing:  # A nullification does not show that the views just before it are over.
+                first = min(first, max(first - _MAX_PASS_VIEWS, self._rounds.top_notarised))
+                last = max(last, self._rounds.top_nullified)
+            for view in range(first, last + 1):
+                found += self._rounds.certificates(view)
         return tuple(found)
 
     def set_timeouts(self, view_timeout_ms: int, view_timeout_cap_ms: int) -> None:
@@ -283,6 +304,11 @@ class Simplex(Engine):
         held = self._rounds.get(self._view)
         return None if held is None or held.proposal is None else held.proposal.block
 
+    def is_withdrawn(self, view: int) -> bool:
+        """[D] Return whether a view's leader has passed its turn, or given up a proposal whose parent failed."""
+        held = self._rounds.get(view)
+        return held is not None and held.is_withdrawn
+
     def can_batch_wait(self, last_batch_view: int) -> bool:
         """[D] Return whether the node's next batch loses nothing by waiting for the next certificate.
 
@@ -319,7 +345,9 @@ class Simplex(Engine):
             return None
         return self._last_height if self._is_past_epoch_end(newest.height) else newest.height
 
-    def next_epoch_engine(self, validators: Validators, last_height: int | None) -> Simplex:
+    def next_epoch_engine(
+        self, validators: Validators, last_height: int | None, *, allows_passing: bool = False
+    ) -> Simplex:
         """Return the next epoch's engine, not yet started, with the data that this engine has kept for it.
 
         That data is this node's recovered votes, early messages, whether the node has work, and the certificate
@@ -338,6 +366,7 @@ class Simplex(Engine):
             last_height=last_height,
             previous=final if final is not None and final.view >= self.final.view else None,
             may_vote=self._may_vote,
+            allows_passing=allows_passing,
             quorum=self._quorum_override,
             faults=self._faults,
         )
@@ -351,6 +380,8 @@ class Simplex(Engine):
         successor.set_collectors(self._collectors, announces=self._announces, overlaps=self._overlaps)
         successor.leaders.inherit(self.leaders)
         successor.prefers_broadcast = self.prefers_broadcast
+        successor.round_trip_ms, successor.proposes_early = self.round_trip_ms, self.proposes_early
+        successor._early_from_view = self._early_from_view
         successor.detours = self.detours
         successor._buffered_inputs = self._early_messages.drain()
         return successor
@@ -417,6 +448,9 @@ class Simplex(Engine):
             or self._finalise()
             or self._propose()
             or self._notarise()
+            or self._withdraw()
+            or (self.proposes_early and self._propose_early())
+            or (self.passes_turns and self._pass_turn())
         ):
             pass
         if not self._ended:
@@ -448,7 +482,7 @@ class Simplex(Engine):
                     self._tree.final_proof = certificate
         self._rounds.drop_up_to(final_view)
         for certificate in certificates:
-            self._view = max(self._view, certificate.view + 1)
+            self._view = max(self._view, self._view_shown_by(certificate))
             if certificate.view > final_view and certificate.kind is not VoteKind.FINALISE:
                 held_round = self._rounds.get_or_create(certificate.view)
                 held_round.certificates[certificate.kind] = certificate
@@ -457,6 +491,9 @@ class Simplex(Engine):
                     self._unlinked_certificates[certificate.view] = certificate
                     self._to_finalise.append(certificate.view)
                     self._rounds.top_notarised = max(self._rounds.top_notarised, certificate.view)
+                else:
+                    self._rounds.top_nullified = max(self._rounds.top_nullified, certificate.view)
+        self._view = self._rounds.first_open_view(self._view)
         for vote in recovered.votes:
             if vote.epoch != self._epoch or vote.view <= final_view:
                 continue
@@ -533,6 +570,8 @@ class Simplex(Engine):
         if vote.view == self._view and self._resends:
             # Others are back and in this view: no reason to go on whispering.
             self._resends, self._resend_at_ms = 0, None
+        if vote.kind is VoteKind.NULLIFY and vote.signer == self._validators.leader(vote.view):
+            self._follow_pass(held, vote)
         self._try_build_certificate(vote.view, vote.kind, vote.block)
 
     def _on_proposal(self, sender: bytes, proposal: Proposal) -> None:
@@ -598,7 +637,7 @@ class Simplex(Engine):
             held = self._rounds.get(view)
             if held is not None and kind in held.certificates:
                 # Known. A peer that still thinks this is the newest one is behind.
-                if view < self._view - 1:
+                if view < self._view - 1 and not self._is_newest(certificate):
                     self._send_catch_up(sender)
                 return
         known = self._rounds.get(view)
@@ -672,7 +711,7 @@ class Simplex(Engine):
     def _on_built(self, built: BlockBuilt) -> None:
         """[P1] Turn the node's block into the proposal. Its vote is persisted before it is sent."""
         held = self._rounds.get(built.view)
-        if built.view != self._view or held is None or held.build_asked is None:
+        if built.view < self._view or held is None or held.build_asked is None:
             self.counters["stale_build"] += 1
             return
         asked, held.build_asked = held.build_asked, None
@@ -683,24 +722,28 @@ class Simplex(Engine):
             return
         header = built.block.header
         assert header.parent == asked, "the node built on another parent"
-        parent = self._parent_of_proposal(self._view, header.parent)
+        is_early = built.view > self._view
+        parent = self._early_parent(built.view) if is_early else self._parent_of_proposal(self._view, header.parent)
         if parent is None:
-            # Something else became final meanwhile: the next conclusion asks for a block on that.
+            # Something else became final meanwhile, or the parent is in doubt. A later conclusion asks again.
             return
         assert self._has_valid_constants(header), "the node built a block with foreign constants"
         assert self._is_valid_child(header, parent), "the node built a block that does not follow its parent"
         assert not (self._is_past_epoch_end(header.height) and built.block.digests), "the node filled a closing block"
         self._tree.add(built.block)
         self._store(built.block)
-        vote = self._sign_vote(held, VoteKind.NOTARISE, self._view, built.block.id)
+        vote = self._sign_vote(held, VoteKind.NOTARISE, built.view, built.block.id)
         if vote is None:
-            held.build_asked = asked  # No other block is asked for in this view: the signer may have signed this one.
+            # No other block is asked for in this view: the signer may have signed this one.
+            held.build_asked, held.is_build_early = asked, False
             return
         proposal = Proposal(built.block, vote)
         self._hold_proposal(held, proposal)
         held.verdict = True
+        if is_early:
+            self.counters["early_proposal"] += 1
         self._out.append(Broadcast(proposal))
-        self._try_build_certificate(self._view, VoteKind.NOTARISE, built.block.id)
+        self._try_build_certificate(built.view, VoteKind.NOTARISE, built.block.id)
 
     def _on_final_reached(self, ref: BlockRef) -> None:
         """[D] Advance to a final block that the node got by syncing. Earlier blocks are neither fetched nor kept."""
@@ -725,7 +768,7 @@ class Simplex(Engine):
         self._timeouts.end_liveness_check(self._now_ms)
         deadline_ms = self._view_deadline_ms()
         if deadline_ms is not None and self._now_ms >= deadline_ms:
-            self._nullify()
+            self._nullify(self._view)
         if self._resend_at_ms is not None and self._now_ms >= self._resend_at_ms:
             self._resends += 1
             self._resend_at_ms = None
@@ -786,6 +829,7 @@ class Simplex(Engine):
             if known is None:
                 held.tally.add_certificate(certificate)
             if view >= self._view and kind is VoteKind.NULLIFY:
+                self._rounds.top_nullified = max(self._rounds.top_nullified, view)
                 self._forward_certificate(certificate)
             if kind is VoteKind.NOTARISE:
                 self._schedule_forwarding(certificate, is_collected=is_collected)
@@ -795,25 +839,34 @@ class Simplex(Engine):
                 if view == self._view and VoteKind.NULLIFY in held.own:
                     # [D] Otherwise a slow network notarises every view just too late, and finalises none.
                     self._timeouts.double_timeout()
-            elif view == self._view and self._skip_deadline_ms(held) is None:
+            elif view == self._view and not held.is_withdrawn and self._skip_deadline_ms(held) is None:
                 leader = self._validators.leader(view)
                 peers = set(range(len(self._validators))) - {self._seat, self._validators.signer_index(sender)}
                 self._timeouts.on_nullified(leader, own=leader == self._seat, peers=peers, now_ms=self._now_ms)
-        if view >= self._view:
-            if view == self._view:
-                self._rate_turn(known, is_nullified=kind is VoteKind.NULLIFY)
-            sent_ms = self._sent_to_collector_ms if view == self._view and kind is VoteKind.NOTARISE else None
+        if view == self._view:
+            self._rate_turn(known, is_nullified=kind is VoteKind.NULLIFY)
+            sent_ms = self._sent_to_collector_ms if kind is VoteKind.NOTARISE else None
             self._enter_view(view + 1, collection_ms=0 if sent_ms is None else self._now_ms - sent_ms)
+        elif view > self._view and (shown := self._view_shown_by(certificate)) > self._view:
+            self._enter_view(shown)
         # No timer for what this one has made needless: what is not among the newest never is again, for the view and
         # the final view only grow. While blocks are made, the timer moves on with each of them and never fires.
         newest = self.newest_certificates()
         self._certificates_to_forward = [entry for entry in self._certificates_to_forward if entry[1] in newest]
 
+    def _view_shown_by(self, certificate: Certificate) -> int:
+        """[D] Return the view below which, by this certificate alone, every view has a certificate somewhere."""
+        if self.allows_passing and certificate.kind is VoteKind.NULLIFY:
+            return certificate.view - _MAX_PASS_VIEWS
+        return certificate.view + 1
+
     def _rate_turn(self, held: Round | None, *, is_nullified: bool) -> None:
         """[D] Rate the leader of the view that is ending."""
         began_ms = self._view_began_ms()
         proposed_ms, batch_delay_ms, is_given_up = self._now_ms, 0, False
-        if held is not None and held.proposal is not None:
+        if held is not None and held.is_withdrawn:
+            is_nullified = False  # That may be the previous leader's fault. Only the time that it took counts.
+        elif held is not None and held.proposal is not None:
             proposed_ms, batch_delay_ms = held.proposed_ms, held.batch_delay_ms
             # A node that holds the batches sees the others' wait only by their nullify votes.
             weight, found = held.tally.verified_weight(VoteKind.NULLIFY, ZERO_HASH, self._max_faulty_weight + 1)
@@ -863,7 +916,12 @@ class Simplex(Engine):
             self._out.append(Broadcast(certificate))
 
     def _enter_view(self, view: int, *, collection_ms: int = 0) -> None:
+        if view <= self._rounds.top_nullified:
+            self.counters["passed_view"] += self.is_withdrawn(view)
+            view = self._rounds.first_open_view(view)
         self._view = view
+        if (held := self._rounds.get(view)) is not None and held.is_build_early:
+            held.build_asked, held.is_build_early = None, False  # The parent may be another now.
         self._collection_ms, self._sent_to_collector_ms = collection_ms, None
         self._entry_block_time_ms = self.final.time_ms
         self._entered_ms = self._now_ms
@@ -930,15 +988,38 @@ class Simplex(Engine):
                     self._try_build_certificate(view, VoteKind.FINALISE, block)
         return True
 
-    def _nullify(self) -> None:
-        """[P2] Vote to nullify a view that has timed out, unless this validator has voted to finalise it."""
-        held = self._rounds.get_or_create(self._view)
-        if VoteKind.NULLIFY in held.own or VoteKind.FINALISE in held.own:
+    def _nullify(self, view: int) -> None:
+        """[P2] Vote to nullify a view, unless this validator has voted to finalise it."""
+        held = self._rounds.get_or_create(view)
+        if self._signer is None or VoteKind.NULLIFY in held.own or VoteKind.FINALISE in held.own:
             return
         held.nullify_asked = True
-        if vote := self._sign_vote(held, VoteKind.NULLIFY, self._view, ZERO_HASH):
+        if vote := self._sign_vote(held, VoteKind.NULLIFY, view, ZERO_HASH):
             self._out.append(Broadcast(vote))
             self._try_build_certificate(vote.view, VoteKind.NULLIFY, ZERO_HASH)
+
+    def _pass_turn(self) -> bool:
+        """[D] Vote to nullify a coming view of this validator. A leader with penalty points must take its turns."""
+        if self._signer is None or not self.allows_passing or not self.has_work:
+            return False
+        last = self._view + _PASS_VIEWS
+        view = last - (last - self._signer) % len(self._validators)
+        held = self._rounds.get_or_create(view)
+        if held.own or self._signer in self.leaders.penalised:
+            return False
+        held.is_withdrawn = True
+        self.counters["own_pass"] += 1
+        self._nullify(view)
+        return True
+
+    def _follow_pass(self, held: Round, vote: Vote) -> None:
+        """[D] Join a leader's vote to nullify its coming view, so that the view is over before it begins."""
+        if self.allows_passing and self._view < vote.view <= self._view + _MAX_PASS_VIEWS:
+            held.is_withdrawn, found = held.tally.verify_vote(VoteKind.NULLIFY, vote.signer)
+            self._out.extend(found)
+            if held.is_withdrawn and VoteKind.NULLIFY not in held.certificates:
+                self.counters["followed_pass"] += 1
+                self._nullify(vote.view)
 
     def _propose(self) -> bool:
         """[P1] Ask the node for a block, if this validator leads the view and there is work.
@@ -973,6 +1054,55 @@ class Simplex(Engine):
         held.build_asked = parent.id
         self._out.append(BuildBlock(self._view, parent, needed, closing=closing))
         return True
+
+    def _propose_early(self) -> bool:
+        """[D] Ask the node for the next view's block, while the votes for its parent are still on their way."""
+        view = self._rounds.first_open_view(self._view + 1)
+        parent = self._early_parent(view)
+        if parent is None:
+            return False
+        held = self._rounds.get_or_create(view)
+        if held.is_build_early or held.build_asked is not None or held.own:
+            return False
+        held.build_asked, held.is_build_early = parent.id, True
+        self._out.append(BuildBlock(view, parent, is_early=True))
+        return True
+
+    def _early_parent(self, view: int) -> BlockRef | None:
+        """[D] Return the current view's block if this validator may already propose on it in the next open ``view``."""
+        signer = self._signer
+        if signer is None or signer != self._validators.leader(view) or view < self._early_from_view:
+            return None
+        held = self._rounds.get(self._view)
+        if held is None or held.proposal is None or not held.verdict:
+            return None
+        block, own = held.proposal.block, held.own.get(VoteKind.NOTARISE)
+        if own is None or own.block != block.id or self._is_past_epoch_end(block.height + 1):
+            return None
+        if self._validators.members[signer].weight + self._max_faulty_weight >= self._quorum:
+            return None  # The child could be notarised without any honest voter having checked the parent's quorum.
+        is_in_doubt = held.tally.weight(VoteKind.NULLIFY, ZERO_HASH) or {self.leader, signer} & self.leaders.penalised
+        return None if is_in_doubt else BlockRef.of(block.header)
+
+    def _withdraw(self) -> bool:
+        """[D] Vote to nullify a view at once if its proposal's parent is not notarised here, and its leader gives up.
+
+        That is the fate of an early proposal whose parent has failed: its leader may not propose again.
+        """
+        held = self._rounds.get(self._view)
+        if held is None or held.proposal is None or held.check_asked or held.is_withdrawn:
+            return False
+        if self._rounds.check_parent(self._view, held.proposal.block.header.parent, self._newest_finalised_id())[0]:
+            return False
+        if self.leader == self._signer:
+            held.is_withdrawn, self._early_from_view = True, self._view + _CAUTIOUS_VIEWS
+        else:
+            held.is_withdrawn, found = held.tally.verify_vote(VoteKind.NULLIFY, self.leader)
+            self._out.extend(found)
+        if held.is_withdrawn:
+            self.counters["withdrawn_proposal"] += 1
+            self._nullify(self._view)
+        return held.is_withdrawn
 
     def _notarise(self) -> bool:
         """[P3] Vote to notarise the leader's first proposal if it is valid, at most once per view."""
@@ -1182,7 +1312,7 @@ class Simplex(Engine):
         if began_ms - waiting_since_ms >= _STALL_TIMEOUTS * self._configured_timeouts_ms[0]:
             return None
         wait_ms = self.leaders.proposal_timeout_ms(self.leader, self._entry_block_time_ms)
-        if wait_ms is None or (held and held.proposal and held.proposed_ms <= began_ms + wait_ms):
+        if wait_ms is None or (wait_ms and held and held.proposal and held.proposed_ms <= began_ms + wait_ms):
             return None
         return began_ms + wait_ms
 

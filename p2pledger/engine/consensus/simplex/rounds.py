@@ -41,10 +41,14 @@ class Round:
     """Whether the proposal may be voted for; None while unknown."""
     build_asked: bytes | None = None
     """The id of the parent on which the node was asked to build a block; None if no request is pending."""
+    is_build_early: bool = False
+    """Whether the node was asked for this view's block in the view before."""
     build_declined_ms: int | None = None
     """When the node last said that there was nothing to build."""
     nullify_asked: bool = False
     """Whether the key was asked for a nullify vote. An external signer may have signed one and failed to deliver it."""
+    is_withdrawn: bool = False
+    """Whether the leader has voted to nullify the view: in advance, or while its proposal lacked a notarised parent."""
     proposed_ms: int = 0
     """When ``proposal`` arrived."""
     batch_delay_ms: int = 0
@@ -54,7 +58,7 @@ class Round:
 class Rounds:
     """The rounds of the views above ``final_view``. Only views near the current one hold votes."""
 
-    __slots__ = ("_network_id", "_rounds", "_validators", "final_view", "top_notarised")
+    __slots__ = ("_network_id", "_rounds", "_validators", "final_view", "top_notarised", "top_nullified")
 
     def __init__(self, network_id: bytes, validators: Validators, final_view: int) -> None:
         self._network_id = network_id
@@ -62,7 +66,7 @@ class Rounds:
         self._rounds: dict[int, Round] = {}
         self.final_view = final_view
         """The view of the newest finalisation, whether its block has been handed over or not."""
-        self.top_notarised = final_view
+        self.top_notarised = self.top_nullified = final_view
 
     def get(self, view: int) -> Round | None:
         return self._rounds.get(view)
@@ -82,6 +86,12 @@ class Rounds:
         """Return the view's notarisation and nullification, as far as they are held, in that order."""
         held = self._rounds.get(view)
         return [] if held is None else [held.certificates[kind] for kind in sorted(held.certificates)]
+
+    def first_open_view(self, view: int) -> int:
+        """Return the first view from this one on that is not nullified yet."""
+        while view <= self.top_nullified and self.certificate(view, VoteKind.NULLIFY):
+            view += 1
+        return view
 
     def own_votes(self, kind: VoteKind) -> list[Vote]:
         """Return this node's votes, ordered by view."""

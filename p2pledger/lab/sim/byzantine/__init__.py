@@ -10,6 +10,7 @@ impersonator   votes, proves and seals in the names of others, with invalid sign
 forger         proposes blocks with a transaction that its owner never signed (simplex)
 replayer       resends other nodes' messages, to anybody, at any time
 stale voter    votes in views and epochs that are over, or not yet begun
+saboteur       shows proposals only to the next leader; passes its turns for only some validators (simplex)
 twins          no disguise at all: two machines run honest code with one key (S. Bano et al., "Twins: BFT Systems Made
                Robust", 2021, arXiv:2004.10617)
 selfish        a miner or staker who keeps its blocks to itself until showing them costs the others most
@@ -32,11 +33,12 @@ from p2pledger.lab.sim.byzantine.equivocator import Equivocator
 from p2pledger.lab.sim.byzantine.forgers import Forger, Impersonator, Replayer, StaleVoter
 from p2pledger.lab.sim.byzantine.omissions import Nuller, Silent, Withholder
 from p2pledger.lab.sim.byzantine.producers import BlockForger, DoubleProducer, Grinder, LongRangeStaker, SelfishMiner
+from p2pledger.lab.sim.byzantine.saboteur import Saboteur
 from p2pledger.lab.sim.world import PeerLike
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["FORGER", "PRIVATE_CHAIN", "TWINS", "VILLAINS", "disguise", "villains_of"]
+__all__ = ["FORGER", "PRIVATE_CHAIN", "SABOTEUR", "TWINS", "VILLAINS", "disguise", "villains_of"]
 
 TWINS: Final = "twins"
 PRIVATE_CHAIN: Final = "private chain"
@@ -49,6 +51,8 @@ FORGER: Final = "forger"
 
 It is left out of ``VILLAINS``, from which random runs draw: adding it would change the scenarios of existing seeds.
 """
+SABOTEUR: Final = "saboteur"
+"""The name of the behaviour ``Saboteur``, which only ``Scenario.with_distance`` uses, for the same reason."""
 _ANYWHERE: Final[dict[str, type[Villain]]] = {"silent": Silent, "withholder": Withholder, "replayer": Replayer}
 _VOTING: Final[dict[str, type[Villain]]] = {
     "equivocator": Equivocator,
@@ -83,7 +87,7 @@ def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, cha
     """Wrap an honest peer in the named Byzantine behaviour. Twins and a private chain need no wrapper."""
     if kind in (TWINS, PRIVATE_CHAIN):
         return inner
-    behaviour = Forger if kind == FORGER else VILLAINS[genesis.engine].get(kind)
+    behaviour = {FORGER: Forger, SABOTEUR: Saboteur, **VILLAINS[genesis.engine]}.get(kind)
     if behaviour is None:
         raise ValueError(f"there is no Byzantine node of kind {kind!r}")
     return behaviour(inner, genesis, keypair, chance)
