@@ -13,7 +13,7 @@ The node's obligations:
 * ``BuildBlock(view, parent, needed)`` asks the leader's node for a block on ``parent``. It answers with
   ``BlockBuilt(block)``, at once or later (the parent may still be executing). A leader without work is never asked.
   ``BlockBuilt(None)`` means that there was no work after all. It is not allowed if a block, even an empty one, is
-  *needed* to finalise the parent.
+  *needed* to finalise the parent. An *early* request names a parent that is not notarised yet, and may stay unanswered.
 * The engine persists its own votes, certificates, and the blocks that it voted for or hands over; the node writes
   ``FinalRecord`` and all records of batches.
 * ``Notarised(id)`` tells the node to execute; ``Finalised(ref)`` that the block and its ancestors are final.

@@ -22,6 +22,9 @@ A peer's *distance* is its shortest round trip, which a slow disk or signer does
 skipped view costs only a round of that quorum's votes. A slow leader is pinged about once a second. If the answers take
 equally long, its line has become longer; a busy node's answers vary.
 
+Few validators that vote all-to-all over a distance propose early (``simplex/__init__.py``). They also report their
+distances from a quorum to each other, so that one that is much worse placed than a quorum of others passes its turns.
+
 Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
 results like any other certificate or batch.
 """

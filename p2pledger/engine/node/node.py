@@ -8,7 +8,8 @@ What happens to a transaction here:
    parent's ancestry does not order yet. When it asks for a verdict (``_try_validate_proposals``) the node waits until
    it holds every batch and has executed the parent, and then compares (``proposals.py``).
 3. A block that the engine has accepted is executed on a branch (``_execute``), when its parent is. On a shared core,
-   a light block that nobody waits for here is executed only when it is final.
+   a light block that nobody waits for here is executed only when it is final. A leader that proposes early executes
+   the parent before it is accepted.
 4. A block that is final and executed becomes the new root (``_finalise``); its clients are told.
 
 The consensus *family* decides the pace, the tip and when verdicts apply. It is ``voting.py`` or ``heaviest.py``, which

@@ -8,6 +8,7 @@ Consequences:
 * **Pace.** A leader builds when the interval since the last block has passed. Batches leave just before, so that they
   are checked by then, and carry all transactions that arrived meanwhile. Under steady load a block that would only
   carry its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a whole view.
+  Among distant validators batches leave sooner, and several in each view.
 * **Verdicts** are for the present view: a later verdict can no longer lead to a vote.
 * **A certified block binds everybody.** Voters hold its batches, so they are kept and fetched whatever their maker's
   lane. A node that cannot execute it, or gets another root, disagrees with a quorum, and stops.

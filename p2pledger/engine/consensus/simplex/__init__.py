@@ -22,9 +22,9 @@ ancestors. Nothing here depends on time. The engine keeps three promises for it,
 is a record on the disk before it is a message: one notarise vote in a view; never finalise and nullify in one view;
 one proposal in a view that it leads (its proposal is its notarise vote).
 
-**Why it is live.** Nobody waits for anything but certificates and its own timer, never for payload: a certificate for
-view v, of any kind, leads into v + 1 wherever the node was. One honest leader whose proposal reaches everybody in time
-is enough for finality. Lost messages are made good by resending, late nodes by asking.
+**Why it is live.** Nobody waits for anything but certificates and its own timer, never for payload: the newest
+certificates of a peer lead into its view, wherever the node was. One honest leader whose proposal reaches everybody in
+time is enough for finality. Lost messages are made good by resending, late nodes by asking.
 
 **Collected votes.** [D] In the paper every vote goes to everybody. Here a node may send it to one *collector*, the
 leader of the next view, who broadcasts the certificate. That leader proposes when its parent is final:
@@ -40,6 +40,18 @@ a view, and answers with one:
 
 Only routes and timing change, so safety is not affected. Without a certificate after half a timeout the votes are
 resent to everybody, as in the paper. The node chooses among these ways (``set_collectors``).
+
+**Early proposals.** [D] The next leader may propose on the block for which it has just voted. That is still its one
+notarise vote of the view. The others vote by [P3], so only once the parent is notarised. A leader that forms a quorum
+with the faulty validators never proposes early, so every notarisation contains such an honest vote. If the parent
+fails, the leader may not propose again. It votes to nullify, the others follow at once, and it proposes nothing early
+for many views. So a faulty leader can void only a few of its successor's turns.
+
+**Passed turns.** [D] A leader may vote to nullify its own coming view, and the others then join it. A nullify vote is
+safe at any time. But [P4] lets a node jump to v + 1 because a certificate of v shows that all earlier views have one
+too, and a nullification no longer shows that. A node that jumped would never vote in the views between. No honest node
+votes more than ``_MAX_PASS_VIEWS`` ahead, so a nullification leads to that many views before it. From there a node
+steps over the nullified views one by one, and ``newest_certificates`` has all that a peer needs for it.
 
 **Work.** Timers run and messages are resent only while there is work: the node says that it has some, a notarised
 block is not final yet, somebody proposed in this view, or more than f validators want to leave it. Without work the
