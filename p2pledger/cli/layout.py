@@ -549,7 +549,7 @@ AFTER_REFUSAL: Final = {
     "ambiguous_affirmation": "Name your booking with --own-reference. If you have none, reject their instruction",
     "not_matched": "'p2pledger instruction show' shows why. For a side that differs from its trade, name the trade",
     "on_hold": (
-        "'p2pledger instruction show' shows who put it on hold; 'p2pledger instruction hold --on off' releases it"
+        "'p2pledger instruction show' shows who put it on hold; 'p2pledger instruction hold --off' releases it"
     ),
     "unknown_instruction": "'p2pledger instruction list' shows them all",
     "irrevocable": "Enter an opposite trade to reverse it; only two regulators can stop it",
@@ -607,7 +607,7 @@ ABOUT_TASKS: Final = {
     ),
     "subscribe": "'p2pledger company offering show ID' shows an offering; 'subscribe' or 'bid' takes part",
     "fund_action": "'p2pledger asset action fund --action ID --money ASSET --amount AMOUNT' pays in",
-    "appeal_order": "'p2pledger account orders appeal --order ID --party WHO --document HASH' appeals",
+    "appeal_order": "'p2pledger account orders appeal --order ID --by WHO --document HASH' appeals",
     "attest": "'p2pledger money attest' renews an attestation",
     "review_draft review_request": "a failed draft or request is listed until three days after its deadline",
     "withdraw_subscription reveal_secret": (
@@ -636,7 +636,7 @@ ABOUT_TASKS: Final = {
     ),
     "compare": (
         "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects. "
-        "For a venue's report, give its identifier to 'instruction cancel' or 'instruction affirm --separate on'"
+        "For a venue's report, give its identifier to 'instruction cancel' or 'instruction affirm --separate'"
     ),
     "affirm": "'p2pledger instruction show ID' has the digest for 'instruction affirm --legs D --own-reference R'",
 }

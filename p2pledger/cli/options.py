@@ -30,7 +30,7 @@ DirectoryOption = Annotated[
         "--directory",
         "-d",
         envvar="P2PLEDGER_DIRECTORY",
-        help="The cluster's directory.",
+        help="Your institution's directory, or a local cluster's.",
         show_default=True,
     ),
 ]

@@ -50,6 +50,6 @@ async def _truster(client: Client, keepers: Sequence[bytes]) -> bytes:
     raise InvalidInput(
         "this register keeper is not yet authorised to vote for restricting read access",
         why=f"only these roles can authorise it: {', '.join(sorted(roles))}",
-        hint=f"One of them runs: p2pledger party claim trust --by ITSELF --topic {READERS} --issuer KEEPER --on on",
+        hint=f"One of them runs: p2pledger party claim trust --by ITSELF --topic {READERS} --issuer KEEPER",
         code="not_trusted",
     )

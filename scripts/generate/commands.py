@@ -34,6 +34,17 @@ Data go to stdout and messages to stderr. `--json` prints one object, whose `sch
 [Operations](operations.md) takes the fields of its operation as options. `--allow-stale` may follow any command.
 `p2pledger --install-completion` sets up completion for your shell; `--show-completion` prints the script.
 
+Such a command spells some options more plainly than the fields of its operation. Both spellings work, but not together:
+
+| field | option | example |
+|---|---|---|
+| a time, such as `until_ms` | without `-ms` | `--until 365d` |
+| a date, such as `trade_day` or `settle_day` | with `date` | `--trade-date`, `--settlement-date` |
+| a time of day, such as `opening_minute` | with `time` | `--opening-time 09:00` |
+| the `account` or `party` that acts | `--by` | `instruction affirm --by broker-2` |
+| a switch, such as `real_time` | alone for on, or with `off` | `--real-time` |
+| the switch `on` | nothing, or `--off` | `instruction hold --off` |
+
 A final transaction may not have its whole effect yet, as when only one side has cancelled a trade. The command then
 prints `waits for ...`, and has the same phrases in the JSON field `waits_for`. Its exit code is still 0.
 

@@ -22,6 +22,7 @@ from p2pledger.primitives.schema.forms import (
     Operation,
     Record,
     Row,
+    Salt,
     SchemaFields,
     Shape,
     operation_name,
@@ -161,6 +162,8 @@ def field_rows(operation: type[Operation]) -> Iterator[str]:
     for name, kind, field in fields_of(operation, operation.form):
         meant, default = (marked(field_docstring(kind, field.name)), default_text(kind, field)) if kind else ("", "")
         expected = describe_expected(field)
+        if isinstance(field, Salt) and field_docstring(kind, field.name):  # The docstring states its default.
+            expected = expected.removesuffix("; random if omitted")
         yield f"| `{name}` | {meant} | {expected} | {default and f'`{default}`'} | {encoding(field.shape)} |"
 
 

@@ -35,12 +35,12 @@ def test_every_operation_is_a_command_that_explains_its_fields(p2pledger: Comman
     ("spelling", "line"),
     [
         ("netting join", "--terms NUMBER The version of the market's terms that the member accepts. At least 1."),
-        ("netting join", "--account PARTY The member's account. [required]"),
+        ("netting join", "--by, --account PARTY The member's account. [required]"),
         ("netting join", "cover of this value. Default: 0."),
         ("market join-market", "A plain integer counts smallest units here"),
-        ("account escrow open", "--expires-ms TIME Required: the deadline"),
+        ("account escrow open", "--expires, --expires-ms TIME Required: the deadline"),
         ("account escrow open", "--signers PARTY,... Condition: the accounts of which --threshold must sign"),
-        ("repo open", "--start-day DATE The purchase date. Default: today."),
+        ("repo open", "--start-date, --start-day DATE The purchase date. Default: today."),
     ],
 )
 def test_an_option_shows_its_meaning_and_default(p2pledger: Command, spelling: str, line: str) -> None:

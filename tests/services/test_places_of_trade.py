@@ -116,7 +116,7 @@ async def test_commands_and_the_library_state_a_place(cluster, tmp_path, p2pledg
         ]
         answers = await buyer.ledger.side_answers(sides)
         assert [(x.answer, x.other.hex()) for x in answers] == [("new", ""), ("counterpart", trade), ("new", "")]
-        assert "--venue, --reference or --otc on" in (await enter(buyer, "B-0", 7)).data
+        assert "--venue, --reference or --otc" in (await enter(buyer, "B-0", 7)).data
         assert await place_of(buyer, "B-0") == ("", "in_doubt")
         assert (
             await buyer.run("instruction", "correct", "--instruction", "B-0", "--by", BUYER, "--venue", VENUE)

@@ -28,7 +28,7 @@ FilesOption = Annotated[
 ]
 ListOption = Annotated[
     Path | None,
-    typer.Option("--list", metavar="FILE", help="The exceptions list; by default in the cluster's directory."),
+    typer.Option("--list", metavar="FILE", help="The exceptions list; by default in --directory."),
 ]
 _STATUSES: Final = ("open", "acknowledged", "cleared")
 _DIGITS: Final = 12

@@ -91,7 +91,7 @@ async def _instruction(client: Client, operation: Any) -> str:
         if place.status == "in_doubt" and found.origin == "venue":
             return f"its firms to say whether {about} is their trade {place.trade.hex()[:16]}"
         if place.status == "in_doubt":
-            step = "'instruction correct' takes --venue, --reference or --otc on"
+            step = "'instruction correct' takes --venue, --reference or --otc"
             return f"the place of trade of {about}, which equals a trade that you have not booked: {step}"
     if line.matching == "unmatched" and line.code != "CMIS":
         from p2pledger.client.api.own_sides import fetch_side_status

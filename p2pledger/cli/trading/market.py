@@ -1,8 +1,8 @@
 """One command for each ledger operation, generated from its schema.
 
-The fields of an operation are the options, parsed by ``notation/operations.py``, and its docstrings are the help. A
-node reports the required signers from the operation's rule; the keys come from the cluster's directory. A new
-operation therefore only declares the path and the summary of its ``command``.
+The fields of an operation are the options, named by ``spellings.py`` and parsed by ``notation/operations.py``. Its
+docstrings are the help. A node reports the required signers from the operation's rule; the keys come from
+``--directory``. A new operation therefore only declares the path and the summary of its ``command``.
 
 Commands are generated on lookup, so that ``p2pledger --help`` does not load the operations.
 """
@@ -29,6 +29,7 @@ from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names, read_policy_cards, with_key_names
 from p2pledger.cli.shared.risks import confirm, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
+from p2pledger.cli.trading.spellings import SWITCH, OperationCommand, option_name, option_names
 from p2pledger.client.api.amendments import AMENDING_OPERATIONS, note_on_omitted_terms, with_current_terms
 from p2pledger.client.api.references import INSTRUCTION_KIND, expand_references, record_kinds
 from p2pledger.primitives.deferred import dataclass
@@ -138,14 +139,17 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     from p2pledger.client.api.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import placeholder
     from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field, merge_lists
-    from p2pledger.primitives.schema.forms import ListOf
+    from p2pledger.primitives.schema.forms import ListOf, Switch
 
     name, kind = operation.replace("_", "-"), OPERATIONS_BY_NAME[operation]
     lists = {item.name: item for item in kind.form if isinstance(item, ListOf)}
+    has_on = any(item.name == "on" for item in kind.form)
 
-    def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
+    def run(sign: list[str] | None = None, *, sending: Sending, off: bool = False, **given: Any) -> None:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
         fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
+        if has_on:
+            fields.setdefault("on", "off" if off else "on")
         card_names, amend = None, None
         if operation == _MARGIN and fields.keys() & {"write_text", "document"}:
             amend = partial(with_text, path=fields.pop("write_text", None), document=fields.pop("document", None))
@@ -181,11 +185,15 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             for extra, asked in (("write_text", WriteTextOption), ("document", DocumentOption))
         ]
     for extra, explained in EXTRA_FIELDS.get(operation, {}).items():
-        text: Any = Annotated[str | None, typer.Option(_flag(extra), metavar="TEXT", help=explained)]
+        metavar = SWITCH if extra == "otc" else "TEXT"
+        text: Any = Annotated[str | None, typer.Option(option_name(extra), metavar=metavar, help=explained)]
         parameters.append(
             inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=text)
         )
     for item in kind.form:
+        if item.name == "on":
+            parameters += _on_parameters(kind)
+            continue
         may_lack = is_optional_field(kind, item) or (has_zone and item.name == "utc_offset")
         may_lack |= operation == "correct_instruction" and item.name not in ("instruction", "by")
         explained = _option_help(kind, item, whole_units=whole_units)
@@ -193,7 +201,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
         if keeps_terms:
             explained = explained.replace("Default:", "Kept if omitted; at first:")
-        option = typer.Option(_flag(item.name), metavar=placeholder(item), help=explained, show_default=False)
+        metavar = SWITCH if isinstance(item, Switch) else placeholder(item)
+        option = typer.Option(*option_names(operation, item), metavar=metavar, help=explained, show_default=False)
         taken: Any = list[str] if item.name in lists else str
         parameters.append(
             inspect.Parameter(
@@ -211,12 +220,15 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     used = {placeholder(item).removesuffix(",...") for item in kind.form}
     reference = f"'p2pledger docs operations {operation}' says who may send it."
     epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), reference])
+    if any(isinstance(item, Switch) and item.name != "on" for item in kind.form):
+        epilog = f"A switch without a value is on. {epilog}"
     if lists:
         epilog = f"A list option may be repeated, and its items add up. {epilog}"
     epilog = f"{note_on_omitted_terms(operation)} {epilog}".lstrip()
     if operation == "set_book":
         epilog = f"The defaults are those of a new book. A listed book keeps the terms that are not given. {epilog}"
-    single.command(name, help=_for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind), epilog=epilog)(command(run))
+    summary = _for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind)
+    single.command(name, cls=OperationCommand, help=summary, epilog=epilog)(command(run))
     return typer.main.get_command(single)
 
 
@@ -228,8 +240,17 @@ def sending_parameters(group: type[Sending] = Sending) -> list[inspect.Parameter
     ]
 
 
-def _flag(field: str) -> str:
-    return f"--{field.replace('_', '-')}"
+def _on_parameters(kind: type[Operation]) -> list[inspect.Parameter]:
+    """Return the options for the field ``on``: ``--off``, and the released ``--on``, which the help omits."""
+    from p2pledger.primitives.notation.meanings import field_docstring
+
+    effect = field_docstring(kind, "on").removeprefix("Whether ")
+    off = Annotated[bool, typer.Option("--off", help=f"Reverse the command. Without this option, {effect}")]
+    on = Annotated[str | None, typer.Option("--on", metavar=SWITCH, hidden=True)]
+    return [
+        inspect.Parameter("off", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=off),
+        inspect.Parameter(_FIELD + "on", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=on),
+    ]
 
 
 def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> str:
@@ -253,8 +274,10 @@ def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> s
 
 def _for_terminal(text: str, kind: type[Operation]) -> str:
     """Replace the code markup of a docstring: a field becomes its option, and other code is quoted."""
-    fields = {field.name for field in kind.form}
-    return re.sub(r"`+([^`]+)`+", lambda code: _flag(code[1]) if code[1] in fields else f"'{code[1]}'", text)
+    from p2pledger.primitives.schema.forms import operation_name
+
+    options = {field.name: option_names(operation_name(kind), field)[0] for field in kind.form}
+    return re.sub(r"`+([^`]+)`+", lambda code: options.get(code[1], f"'{code[1]}'"), text)
 
 
 def send_operation(

@@ -39,7 +39,7 @@ def transfer(
         str, typer.Option(help="A text of up to 64 bytes for the receiver, such as an invoice number.")
     ] = "",
 ) -> None:
-    """Transfer units of an asset. It is signed with the sender's key from the cluster's directory.
+    """Transfer units of an asset. It is signed with the sender's key from --directory.
 
     \b
     Example: p2pledger tx transfer broker-1 broker-2 CNE100000007@CSDC 100

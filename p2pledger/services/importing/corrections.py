@@ -28,7 +28,7 @@ _REBOOK: Final = (
     "If that is this trade, cancel yours with the action cancel, and import the new terms under a new reference. "
     "Otherwise give --separate"
 )
-_HELD: Final = "it is on hold with its former terms. 'instruction hold --on off' releases it"
+_HELD: Final = "it is on hold with its former terms. 'instruction hold --off' releases it"
 _STATES: Final = {State.DRAFTED: "drafted", State.WAITING: "waiting", State.FAILED: "failed", State.ENTERED: "done"}
 
 
