@@ -110,7 +110,7 @@ async def check_text(
         return TextCheck(fault, digest.hex())
     if any(each.terms_hash != terms_hash for each in signed):
         return TextCheck("its hash is signed, but it was written for other terms", digest.hex())
-    agreement, faults, notes = signed[0], [], []
+    agreement, faults, notes = signed[0], list[str](), list[str]()
     doubts, differences = faults if is_draft else notes, tuple[str, ...]()
     if wording != WORDING:
         doubts.append(f"this release lacks wording {wording}, so only the hashes were checked, not the clauses")

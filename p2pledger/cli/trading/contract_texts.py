@@ -126,7 +126,8 @@ def check(
 async def _read_draft(client: Queries, draft: str) -> Sequence[Operation]:
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.posted import verified_operations
-    from p2pledger.client.api.references import is_full_id, is_prefix, resolve_identifier
+    from p2pledger.client.api.prefixes import is_full_id, is_prefix
+    from p2pledger.client.api.references import resolve_identifier
 
     if not (is_prefix(draft) or is_full_id(draft)):
         return Draft.load(draft).check(client.genesis.network_id).shown_operations

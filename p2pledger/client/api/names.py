@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.queries import Queries
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.names import node_names
 from p2pledger.primitives.responses.queries import RowsAnswer
@@ -26,7 +27,7 @@ _PAGE_SIZE: Final = 64
 _ASSETS_PAGE_SIZE: Final = 1_000
 
 
-async def all_decimals(client: Client) -> dict[bytes, int]:
+async def all_decimals(client: Queries) -> dict[bytes, int]:
     """Return the decimals of every asset."""
     known: dict[bytes, int] = {}
     after = b""
