@@ -31,6 +31,7 @@ MANUAL = (
     "*.md",
     "docs/**/*.md",
     "examples/*.py",
+    "examples/ethereum/*.*",
     "examples/service/*.*",
     "deploy/*.service",
     "deploy/alerts.yaml",

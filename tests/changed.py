@@ -24,6 +24,7 @@ UNMIRRORED = {
     "deploy/": "tests/deploy tests/cluster/institutions",
     "docs/site/": "tests/test_site.py",
     "examples/": "tests/test_examples.py tests/test_service_examples.py",
+    "examples/ethereum/": "tests/test_ethereum_example.py",
     "MANIFEST.in": "tests/test_build.py",
     "p2pledger-stubs/": "tests/source",
     "p2pledger/": "tests/source",

@@ -27,7 +27,7 @@ def test_example_runs(example, tmp_path):
 @pytest.mark.slow
 def test_examples_pass_strict_type_checks():
     """The project's own settings let it use the cache of ``make lint``."""
-    command = [sys.executable, "-m", "mypy", "--strict", *EXAMPLES, *REPOSITORY.glob("examples/service/*.py")]
+    command = [sys.executable, "-m", "mypy", "--strict", *EXAMPLES, *REPOSITORY.glob("examples/*/*.py")]
     done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -48,6 +48,7 @@ def test_the_package_and_its_examples_import_only_declared_packages():
         "pydantic": ["examples/service/payments_fastapi.py"],
         "flask": ["examples/service/payments_flask.py", "examples/service/test_service.py"],
         "receipts": ["examples/service/test_service.py"],
+        "swap": ["examples/ethereum/demo.py"],
         "pymerkle": ["p2pledger/lab/bench/core.py"],  # A benchmark compares with it if it is installed.
     }
 
@@ -55,7 +56,8 @@ def test_the_package_and_its_examples_import_only_declared_packages():
 @pytest.mark.slow
 def test_the_tests_import_only_declared_packages():
     found = importers("tests", "scripts")
-    scripts = [path for folder in ("benchmarks", "tests/released/recorder") for path in (REPOSITORY / folder).iterdir()]
+    folders = ("benchmarks", "examples/ethereum", "tests/released/recorder")
+    scripts = [path for folder in folders for path in (REPOSITORY / folder).iterdir()]
     own = {"tests", "benchmarks", "scripts", *(path.stem for path in scripts)}
     assert undeclared({module: found[module] for module in found.keys() - own}, EXTRAS) == {}
 
