@@ -119,7 +119,11 @@ _MARKET: Final = _group(
         target="oversight.venue:venue_app",
         was="venue",
     ),
-    _group("offer", "Place and take standing offers."),
+    _group(
+        "offer",
+        "Place and take standing offers, and pay through them.",
+        Entry("pay", "Pay in another currency, by the cheapest route.", "trading.routes:pay"),
+    ),
     _group(
         "board",
         "Negotiate over the counter: requests and quotes.",

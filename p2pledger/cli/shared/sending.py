@@ -73,7 +73,7 @@ class Sending(Target):
         signers: Sequence[str],
         assets: Sequence[bytes],
         operations: Callable[[dict[bytes, int]], Sequence[Operation]],
-        **more: str,
+        **more: Any,
     ) -> Ending | None:
         """Call ``send`` with these options, or request approval."""
         from p2pledger.client.access.remote import decimals_of
@@ -334,12 +334,15 @@ def send(
     as_json: bool,
     draft: Path | None = None,
     once: str = "",
-    **more: str,
+    *,
+    call_digest: bytes = b"",
+    **more: Any,
 ) -> Ending | None:
     """Build one transaction, sign it for these members, send it and print its outcome. The first member pays the fee.
 
     ``operations`` gets the decimals of ``assets``; ``more`` goes into the JSON object. Exit code 1 if it is refused.
     ``draft``: a file to which the transaction is written for signing, instead of being sent.
+    ``call_digest`` identifies the call under the key ``once``, if a repeat may have other operations.
     """
     import trio
 
@@ -363,13 +366,17 @@ def send(
             keypairs = await remote.keypairs(client, signers)
             todo = operations(await decimals_of(client, assets))
             transaction = await client.draft(todo, remote.consortium.account(signers[0]), max_fee=max_fee)
-            transaction = await with_key(client, transaction, once)
+            transaction = await with_key(client, transaction, once, call_digest, call_digest)
             ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout_s)
             if ending.first and (unmade := created_record_id(todo[0])):
                 more.update({name: ending.first.made for name, value in more.items() if value == unmade})
             return ending
 
-    ending = trio.run(run)
+    return report_ending(trio.run(run), as_json, **more)
+
+
+def report_ending(ending: Ending, as_json: bool, **more: Any) -> Ending:
+    """Print an outcome, and exit with code 1 if it is a refusal."""
     if as_json:
         emit("p2pledger.tx/1", {**ending.values, "operation": ending.refused_at, **more})
     else:

@@ -22,6 +22,10 @@ CURSOR: Final = Blob("after", 0, 128)
 """The schema of the page cursor, which is the last argument of a view that uses ``page_of``."""
 _PAGE_BYTES: Final = 524_288
 """The byte limit of a page: half of the response size that a client accepts."""
+_ADVICE: Final = (
+    "Ask for one party, account or record, or use the commands of 'p2pledger report', which read a node's files "
+    "without a limit"
+)
 
 
 class Budgeted:
@@ -29,8 +33,8 @@ class Budgeted:
 
     is_metered = True
 
-    def __init__(self, state: Readable, view: str, budget: int) -> None:
-        self._state, self._view, self._budget = state, view, budget
+    def __init__(self, state: Readable, view: str, budget: int, advice: str = _ADVICE) -> None:
+        self._state, self._view, self._budget, self._advice = state, view, budget, advice
         self.rows = 0
 
     @property
@@ -51,11 +55,8 @@ class Budgeted:
     def _spend(self, rows: int) -> None:
         self.rows += rows
         if self.rows > self._budget:
-            raise NoView(
-                "too_many_rows",
-                f"the view {self._view} would read more than {self._budget:,} rows. Ask for one party, account or "
-                "record, or use the commands of 'p2pledger report', which read a node's files without a limit",
-            )
+            sentence = f"the view {self._view} would read more than {self._budget:,} rows. {self._advice}"
+            raise NoView("too_many_rows", sentence)
 
 
 class Pager:

@@ -178,6 +178,7 @@ def market():
         **dict.fromkeys(("party", "subject", "member", "who", "owner"), ALICE),
         **{f"{name}()": {"first_day": 0, "last_day": 99_999} for name in ("firm_trades", "booked_trade_lists")},
         "side_answers()": {"operations": (encode(purchase().values()),)},
+        "route()": {"payer": ALICE, "payee": BOB, "amount": 1, "source": CASH, "offers": ()},
         "nearest_party()": {"name": "alise"},
         "published_values()": {"publisher": ALICE, "name": ""},
         "reader": account("regulator"), "account": POOL,

@@ -209,6 +209,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "program_simulation": (trial, 0),
         "program_trace": (trial, 0, 0),
         "sale": (sale.id,),
+        "route": (ALICE, BOB, BOND, 1, CASH, ()),
         "hash_lock": (held.id,),
         "cross_trade": (bytes(32),),  # cross_ledger/test_views.py asks as a party and as a stranger
         "cross_trades": (ALICE, b""),

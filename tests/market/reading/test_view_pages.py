@@ -43,6 +43,7 @@ SINGLE = {
     "contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "instruction_charges "
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
+    "one payment, by at most 192 offers": "route",
     "one own reference": "affirmation own_sides",
     "one instruction's place of trade, or one asset's venues": "place_of_trade venue_names",
     "one offering or campaign": "campaign offering",

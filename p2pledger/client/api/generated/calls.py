@@ -15,6 +15,7 @@ from p2pledger.client.api.posted import PostedDraftCalls
 from p2pledger.client.api.programs import ProgramCalls
 from p2pledger.client.api.reorganisations import ReorganisationCalls
 from p2pledger.client.api.restrictions import RestrictionCalls
+from p2pledger.client.api.routes import RouteCalls
 from p2pledger.client.api.signatures import SignatureCalls
 from p2pledger.client.api.trade_breaks import TradeBreakCalls
 from p2pledger.client.api.trading import TradingCalls
@@ -35,6 +36,7 @@ class FeatureCalls(
     ProgramCalls,
     ReorganisationCalls,
     RestrictionCalls,
+    RouteCalls,
     SignatureCalls,
     TradeBreakCalls,
     TradingCalls,

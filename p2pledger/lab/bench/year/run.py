@@ -216,6 +216,9 @@ class _Year:
             "operations": (encode(transfer.values()),),
             "side_answers.operations": (encode(new_side.values()),),
             **dict.fromkeys(("program_simulation.operation", "program_trace.operation"), encode(transfer.values())),
+            "payer": party,
+            "payee": transfer.target,
+            "route.source": MONEY,
             "height": height,
             "limit": _PAGE,
             "removed": 0,  # This switch travels as a number.

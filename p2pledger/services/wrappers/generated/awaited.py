@@ -80,6 +80,8 @@ class WrappedLedger:
     restrictions = awaited(Ledger.restrictions)
     sale = awaited(Ledger.sale)
     sales = awaited(Ledger.sales)
+    find_route = awaited(Ledger.find_route)
+    pay_by_route = awaited(Ledger.pay_by_route)
     draft = awaited(Ledger.draft)
     draft_of = awaited(Ledger.draft_of)
     sign = awaited(Ledger.sign)

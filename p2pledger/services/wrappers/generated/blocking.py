@@ -80,6 +80,8 @@ class WrappedLedger:
     restrictions = blocking(Ledger.restrictions)
     sale = blocking(Ledger.sale)
     sales = blocking(Ledger.sales)
+    find_route = blocking(Ledger.find_route)
+    pay_by_route = blocking(Ledger.pay_by_route)
     draft = blocking(Ledger.draft)
     draft_of = blocking(Ledger.draft_of)
     sign = blocking(Ledger.sign)

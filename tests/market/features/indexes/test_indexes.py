@@ -80,6 +80,8 @@ def arguments_of(name, own):
     known |= {"method": "any", "is_keyed": 0, "after_number": 0}
     if name == "affirmation":
         known["side"] = b""
+    if name == "route":
+        return DAVE, ALICE, SHARE, 1, BOND, ()
     if name == "proposals":
         return (0,)
     if name.startswith("program_"):
