@@ -119,6 +119,40 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
         await check(market)
 
 
+@pytest.mark.slow
+@pytest.mark.full_size
+async def test_distant_validators_are_upgraded_and_one_goes_back_after_a_crash(tmp_path, monkeypatch) -> None:
+    """Once all four are new they propose early, so the earlier release finds such votes in a log."""
+    earlier = await trio.to_thread.run_sync(program_of, RELEASED[-1])
+
+    def use(program: Path) -> None:
+        for name, value in environment_of(program).items():
+            monkeypatch.setenv(name, value)
+
+    use(earlier)
+    await trio.run_process([sys.executable, "-c", MAKE_A_NETWORK, str(tmp_path / "network")], stdin=subprocess.DEVNULL)
+    (tmp_path / "links.toml").write_text("[network]\nlatency_ms = 40\n")
+    async with Cluster(
+        directory=tmp_path / "network", network=tmp_path / "links.toml", ready_within_s=PATIENCE_S
+    ) as cluster:
+        first = cluster.nodes[0]
+        steps = [*((name, REPOSITORY) for name in cluster.nodes), (first, earlier), (first, REPOSITORY)]
+        market = Market(cluster, (len(steps) + 2) * TRADES_A_STEP)
+        await open_world(cluster, market.world, timeout_s=PATIENCE_S)
+        for name, program in steps:
+
+            async def replace_program(name: str = name, program: Path = program) -> None:
+                await cluster.kill(name)
+                use(program)
+                await cluster.restart(name)
+                assert program_that_runs(cluster.node(name).process.pid) == program
+
+            await market.settle(TRADES_A_STEP, replace_program)
+        await activate_rules(market, NEWEST_RULES_OF[RELEASED[-1]])
+        await market.settle(TRADES_A_STEP)
+        await check(market)
+
+
 async def check_warning(cluster: Cluster, commit: str, older: list[str]) -> None:
     """The nodes of the earlier release are recognised, through a node of either release."""
     if NEWEST_RULES_OF[commit] == FIRST_RULES:
