@@ -300,7 +300,9 @@ _TRIO: Final = SimpleNamespace(
     sleep_until=sleep_until,
     to_thread=SimpleNamespace(run_sync=run_in_thread),
     from_thread=SimpleNamespace(run=_run_in_task, run_sync=operator.call, check_cancelled=check_cancelled),
-    lowlevel=SimpleNamespace(checkpoint=partial(sleep, 0)),
+    lowlevel=SimpleNamespace(
+        checkpoint=partial(sleep, 0), current_clock=lambda: SimpleNamespace(current_time=current_time)
+    ),
 )
 _TIME: Final = SimpleNamespace(
     monotonic=current_time,
