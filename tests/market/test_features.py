@@ -93,7 +93,7 @@ def test_a_feature_keeps_its_rules_tasks_and_views_in_its_folder(feature):
         *map(type, feature.rules.values()),
         *(getattr(each, "func", each) for each in feature.scheduled_tasks.values()),
     ]
-    parts += [view.respond for view in feature.views]
+    parts = [inspect.unwrap(part) for part in (*parts, *(view.respond for view in feature.views))]
     elsewhere = {part.__name__ for part in parts if folder_of(feature) not in Path(inspect.getfile(part)).parents}
     assert not elsewhere
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
@@ -77,7 +77,7 @@ def capacity_terms(state: Readable) -> CapacityTerms:
 def parameters_and_terms(state: Readable) -> tuple[Parameters, CapacityTerms]:
     """Return the next block's parameters and capacity terms. They are cached, as a node asks several times a block."""
     # The root of a branch would have to be computed first.
-    root = state.table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
+    root = cast("core.Version", state).table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
     if root is not None and (known := _CACHE_BY_ROOT.get(root)):
         return known
     known = _decode_parameters(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))
