@@ -15,14 +15,13 @@ int p2l_refuse_type(struct p2l_reader *reader, uint8_t head)
 }
 
 /* The big-endian number behind the head, which a shorter form must not have been able to carry. */
-static int read_number(struct p2l_reader *reader, size_t width, uint64_t least, uint64_t *value)
+static inline int read_number(struct p2l_reader *reader, size_t width, uint64_t least, uint64_t *value)
 {
     const uint8_t *bytes = reader->data + reader->position + 1;
-    uint64_t number = 0;
+    uint64_t number;
     if (reader->end - reader->position < 1 + width)
         return p2l_refuse(reader, P2L_TRUNCATED, reader->position);
-    for (size_t i = 0; i < width; i++)
-        number = number << 8 | bytes[i];
+    number = width == 8 ? p2l_load64(bytes) : width == 4 ? p2l_load32(bytes) : width == 2 ? (uint64_t)bytes[0] << 8 | bytes[1] : bytes[0];
     if (number < least)
         return p2l_refuse(reader, P2L_NOT_CANONICAL, reader->position);
     reader->position += 1 + width;
@@ -30,7 +29,7 @@ static int read_number(struct p2l_reader *reader, size_t width, uint64_t least, 
     return 1;
 }
 
-int p2l_read_uint(struct p2l_reader *reader, uint64_t *value)
+int p2l_read_any_uint(struct p2l_reader *reader, uint64_t *value)
 {
     uint8_t head;
     if (!p2l_read_head(reader, &head))
@@ -54,7 +53,7 @@ int p2l_read_uint(struct p2l_reader *reader, uint64_t *value)
     }
 }
 
-int p2l_read_binary(struct p2l_reader *reader, size_t least, size_t most, const uint8_t **bytes)
+int p2l_read_any_binary(struct p2l_reader *reader, size_t least, size_t most, const uint8_t **bytes)
 {
     size_t start = reader->position;
     uint64_t length;
@@ -79,11 +78,6 @@ int p2l_read_binary(struct p2l_reader *reader, size_t least, size_t most, const 
     *bytes = reader->data + reader->position;
     reader->position += length;
     return 1;
-}
-
-int p2l_read_bytes(struct p2l_reader *reader, size_t width, const uint8_t **bytes)
-{
-    return p2l_read_binary(reader, width, width, bytes);
 }
 
 int p2l_read_array(struct p2l_reader *reader, uint64_t *count)
@@ -246,7 +240,7 @@ int p2l_read_policy(struct p2l_reader *reader, struct p2l_policy *policy)
     return policy->version != 0 || p2l_refuse(reader, P2L_BAD_FORM, at);
 }
 
-int p2l_skip_value(struct p2l_reader *reader, unsigned depth)
+int p2l_skip_any_value(struct p2l_reader *reader, unsigned depth)
 {
     const uint8_t *bytes;
     uint64_t number;
@@ -270,6 +264,35 @@ int p2l_skip_value(struct p2l_reader *reader, unsigned depth)
     while (number-- > 0)
         if (!p2l_skip_value(reader, depth - 1))
             return 0;
+    return 1;
+}
+
+int p2l_skip_fields(struct p2l_reader *reader, size_t count)
+{
+    size_t at = reader->position;
+    for (; count > 0 && at < reader->end; count--) {
+        const uint8_t head = reader->data[at];
+        if (head < 0x80 || head == 0xc2 || head == 0xc3) {
+            at++;
+        } else if (head >= 0xcc && head <= 0xcf) {
+            at += 1 + ((size_t)1 << (head - 0xcc));
+        } else if (head >= 0xa0 && head <= 0xbf) {
+            at += 1 + (head & 0x1fu);
+        } else if (head == 0xc4 && at + 1 < reader->end) {
+            at += 2 + (size_t)reader->data[at + 1];
+        } else if (head >= 0x90 && head <= 0x9f) {
+            at++;
+            count += head & 0x0fu;
+        } else {
+            reader->position = at;
+            if (!p2l_skip_any_value(reader, 3))
+                return 0;
+            at = reader->position;
+        }
+    }
+    if (count > 0 || at > reader->end)
+        return p2l_refuse(reader, P2L_TRUNCATED, reader->position);
+    reader->position = at;
     return 1;
 }
 

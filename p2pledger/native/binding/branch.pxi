@@ -33,9 +33,14 @@ cdef class Branch(_State):
         self.busy = False
         return end_call(self.cache)
 
-    cdef void complete(self) noexcept:
+    cdef int write_back(self) except -1:
+        return self.finish(p2l_trade_cache_write_back(self.state))
+
+    cdef int complete(self) except -1:
+        self.write_back()
         with nogil:
             p2l_state_hash(self.state)
+        return 0
 
     cdef int finish(self, int status) except -1:
         """Judges what a write returned. One that ran out of memory may have done half of its work."""
@@ -54,7 +59,7 @@ cdef class Branch(_State):
         cdef bytes row_key, row_value
         cdef bint is_view
         try:
-            number = resolve_table(state, table, &is_view)
+            number = self.open_view(table, &is_view)
             row_key = as_key(state, number, key)
             row_value = as_bytes(value, "value")
             if len(row_value) > _VALUE_SIZE_MAX:
@@ -75,6 +80,7 @@ cdef class Branch(_State):
         try:
             chunk = as_bytes(data, "data")
             span, keeps = span_of(chunk), bool(keeps_rows)
+            self.write_back()
             with nogil:
                 status = p2l_chunk_add(state, span, keeps)
             if status == P2L_MALFORMED:
@@ -93,7 +99,7 @@ cdef class Branch(_State):
         cdef int found = 0
         cdef bint is_view
         try:
-            number = resolve_table(state, table, &is_view)
+            number = self.open_view(table, &is_view)
             row_key = as_key(state, number, key)
             if is_view:
                 self.finish(p2l_trade_row_delete(state, number, pointer(row_key), &found))
@@ -119,7 +125,7 @@ cdef class Branch(_State):
         cdef uint64_t deleted = 0
         cdef int status
         try:
-            number = as_table(state, table)
+            number = self.open_stored(table)
             start = as_prefix(state, number, prefix)
             span = span_of(start)
             with nogil:
@@ -459,6 +465,7 @@ cdef class Branch(_State):
         cdef p2l_state *state = self.enter()
         cdef Version version
         try:
+            self.write_back()
             version = version_over(state, self.cache)
             self.state = NULL
             return version

@@ -22,6 +22,7 @@ cdef extern from "state/trade_rows.h" nogil:
     int p2l_trade_changes_next(p2l_trade_changes *changes, p2l_span *key, p2l_span *was, p2l_span *now)
     void p2l_trade_changes_close(p2l_trade_changes *changes)
     int p2l_trade_records_may_differ(const p2l_state *before, const p2l_state *after)
+    int p2l_trade_cache_write_back(p2l_state *state)
     int p2l_trades_pack(p2l_state *state, const p2l_state *parent)
 
 
@@ -63,9 +64,10 @@ cdef bytes as_prefix(const p2l_state *state, unsigned table, object prefix):
     return start
 
 
-cdef object state_get(const p2l_state *state, object table, object key):
+cdef object state_get(_State owner, object table, object key):
+    cdef const p2l_state *state = owner.state
     cdef bint is_view
-    cdef unsigned number = resolve_table(state, table, &is_view)
+    cdef unsigned number = owner.open_view(table, &is_view)
     cdef bytes row_key = as_key(state, number, key)
     cdef uint8_t buffer[P2L_MEMBER_ROW_MAX]
     cdef p2l_span value
@@ -77,9 +79,10 @@ cdef object state_get(const p2l_state *state, object table, object key):
     return copied(value.data, value.size)
 
 
-cdef list state_scan(const p2l_state *state, object table, object prefix, object after, object limit):
+cdef list state_scan(_State owner, object table, object prefix, object after, object limit):
+    cdef const p2l_state *state = owner.state
     cdef bint is_view
-    cdef unsigned number = resolve_table(state, table, &is_view)
+    cdef unsigned number = owner.open_view(table, &is_view)
     cdef bytes start = as_prefix(state, number, prefix), last = None
     cdef const uint8_t *after_pointer = NULL
     cdef list rows = []
@@ -91,6 +94,8 @@ cdef list state_scan(const p2l_state *state, object table, object prefix, object
         last = as_width(after, p2l_state_width(state, number), "after")
         after_pointer = pointer(last)
     if is_view:
+        if number != INSTRUCTIONS_TABLE and len(start) < 32:
+            owner.write_back()
         p2l_trade_cursor_open(&trades, state, number, pointer(start), <size_t> len(start), after_pointer)
         while <uint64_t> len(rows) < most and p2l_trade_cursor_next(&trades, &key, &value):
             rows.append((copied(key.data, key.size), copied(value.data, value.size)))
@@ -287,14 +292,33 @@ cdef class _State:
     cdef int leave(self) except -1:
         raise NotImplementedError
 
-    cdef void complete(self) noexcept:
+    cdef int write_back(self) except -1:
+        """Moves the cached rows of instructions into the tree."""
+        return 0
+
+    cdef int complete(self) except -1:
         """Sees to it that all hashes are there."""
+        return 0
+
+    cdef unsigned open_stored(self, object table) except? 0xffffffff:
+        """Returns the number of a table, whose rows all stand in the tree now."""
+        cdef unsigned number = as_table(self.state, table)
+        if p2l_is_trade_table(self.state, number):
+            self.write_back()
+        return number
+
+    cdef unsigned open_view(self, object table, bint *is_view) except? 0xffffffff:
+        """As resolve_table. Unless it is a view, the table's rows all stand in the tree now."""
+        cdef unsigned number = resolve_table(self.state, table, is_view)
+        if not is_view[0] and p2l_is_trade_table(self.state, number):
+            self.write_back()
+        return number
 
     def get(self, table, key):
         """The value of a key, or None."""
-        cdef p2l_state *state = self.enter()
+        self.enter()
         try:
-            return state_get(state, table, key)
+            return state_get(self, table, key)
         finally:
             self.leave()
 
@@ -306,7 +330,7 @@ cdef class _State:
         cdef p2l_search searches[64]
         cdef size_t count = len(wanted), first, some, i
         try:
-            number = as_table(state, table)
+            number = self.open_stored(table)
             for i in range(count):
                 wanted[i] = as_key(state, number, wanted[i])
             # Many paths at a time, so that their cache misses overlap.
@@ -324,9 +348,9 @@ cdef class _State:
 
     def scan(self, table, prefix=b"", after=None, limit=1000):
         """Up to `limit` (key, value) with this prefix, keys ascending, from the first key above `after` on."""
-        cdef p2l_state *state = self.enter()
+        self.enter()
         try:
-            return state_scan(state, table, prefix, after, limit)
+            return state_scan(self, table, prefix, after, limit)
         finally:
             self.leave()
 
@@ -334,7 +358,7 @@ cdef class _State:
         """The number of rows of a table."""
         cdef p2l_state *state = self.enter()
         try:
-            return p2l_state_count(state, as_table(state, table))
+            return p2l_state_count(state, self.open_stored(table))
         finally:
             self.leave()
 

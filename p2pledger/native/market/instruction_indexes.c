@@ -106,10 +106,7 @@ struct fields {
 
 static int skip(struct p2l_reader *reader, int count)
 {
-    while (count-- > 0)
-        if (!p2l_skip_value(reader, 2))
-            return 0;
-    return 1;
+    return count >= 0 && p2l_skip_fields(reader, (size_t)count);
 }
 
 static int is_same(struct p2l_span one, struct p2l_span other)

@@ -516,13 +516,14 @@ int p2l_leg_write(struct p2l_journal *journal, const uint8_t instruction[32], ui
 
 int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_leg *legs, int most)
 {
-    struct p2l_member member;
+    struct p2l_member buffer;
+    const struct p2l_member *member = p2l_trade_rows_find(state, instruction, &buffer);
     uint8_t key[36];
-    if (p2l_member_find(state, instruction, &member)) {
-        for (int i = 0; i < (int)member.leg_count; i++)
-            if (i == most || !p2l_leg_decode(member.legs[i], &legs[i]))
+    if (member != NULL) {
+        for (int i = 0; i < (int)member->leg_count; i++)
+            if (i == most || !p2l_leg_decode(member->legs[i], &legs[i]))
                 return -1;
-        return (int)member.leg_count;
+        return (int)member->leg_count;
     }
     for (int count = 0;; count++) {
         struct p2l_span row;

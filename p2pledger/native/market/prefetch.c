@@ -70,13 +70,6 @@ static void load_accounts(const struct p2l_state *state, struct keys *accounts)
     p2l_state_search(state, ACCOUNTS, customers.searches, customers.count);
 }
 
-/* The paths to the loose legs and affirmations of these instructions, which a write puts there until the block's end. */
-static void load_loose_rows(const struct p2l_state *state, struct keys *ids)
-{
-    p2l_state_search(state, LEGS, ids->searches, ids->count);
-    p2l_state_search(state, AFFIRMATIONS, ids->searches, ids->count);
-}
-
 static void add_retired(struct keys *pages, const uint8_t *id)
 {
     static const uint8_t KIND[1] = {RETIRED_IDS};
@@ -96,9 +89,9 @@ static void add_firms_side(const struct p2l_state *state, struct keys *sides, co
 
 void p2l_prefetch_entries(const struct p2l_state *state, const struct p2l_instruct *const *operations, size_t count)
 {
-    struct keys accounts, pages, sides, ids;
+    struct keys accounts, pages, sides;
     for (size_t first = 0; first < count; first += TRADES) {
-        accounts.count = pages.count = sides.count = ids.count = 0;
+        accounts.count = pages.count = sides.count = 0;
         for (size_t i = first; i < count && i < first + TRADES; i++) {
             struct p2l_reader reader = p2l_reader_over(operations[i]->legs);
             struct p2l_leg leg;
@@ -108,9 +101,7 @@ void p2l_prefetch_entries(const struct p2l_state *state, const struct p2l_instru
                 add_name(&accounts, leg.taker);
             }
             add_retired(&pages, operations[i]->id);
-            add_name(&ids, operations[i]->id);
         }
-        load_loose_rows(state, &ids);
         load_accounts(state, &accounts);
         p2l_state_search(state, SHARED, pages.searches, pages.count);
         for (size_t i = first; i < count && i < first + TRADES; i++)
@@ -160,7 +151,6 @@ size_t p2l_prefetch_settlements(const struct p2l_state *state, uint64_t time_ms)
             add_holdings(&accounts, &holdings, &record.members[0]);
     }
     p2l_state_search(state, INSTRUCTIONS, members.searches, members.count);
-    load_loose_rows(state, &members);
     load_accounts(state, &accounts);
     p2l_state_prefetch(state, HOLDINGS, holdings.searches, holdings.count);
     return trades.count;

@@ -177,13 +177,9 @@ static void add_leaves(const struct p2l_state *state, struct p2l_sweep *sweep, u
 
 static void retire_legs(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32])
 {
-    uint64_t count;
-    enum p2l_opening opening;
     add_leaves(state, sweep, LEGS, id);
     if (sweep->status == P2L_OK)
-        sweep->status = p2l_trade_rows_open(state, id, &opening);
-    if (sweep->status == P2L_OK)
-        sweep->status = p2l_state_delete_prefix(state, LEGS, id, 32, &count);
+        sweep->status = p2l_trade_legs_delete(state, id);
 }
 
 /* The same for all rows of a member, which reads its record once. */

@@ -12,7 +12,7 @@ enum { OPENED = P2L_TABLES };
 struct note {
     size_t size;
     unsigned table;
-    int was_there;
+    int was_there, is_cached; /* A cached row is restored through trade_rows.h, since it may be in the tree by then. */
     uint8_t key[P2L_KEY_WIDTH_MAX];
 };
 
@@ -72,33 +72,41 @@ static int tell(struct p2l_journal *journal, unsigned table, const uint8_t *key)
     return 1;
 }
 
-/* Precedes a write. Returns whether the row is that of an open instruction, which stands under `open_key`. */
-static int begin_write(struct p2l_journal *journal, unsigned table, const uint8_t *key, uint8_t open_key[64])
+static int note_cached(struct p2l_journal *journal, unsigned table, const uint8_t *key, struct p2l_span old)
 {
-    enum p2l_opening opening = P2L_IS_LOOSE;
+    struct note note = {.size = old.size, .table = table, .was_there = old.data != NULL, .is_cached = 1};
+    memcpy(note.key, key, p2l_state_width(journal->state, table));
+    return add_note(journal, &note, old.data);
+}
+
+/* Precedes a write, as p2l_trade_write_begin does. Returns whether the row has yet to be written to the tree. */
+static int begin_write(struct p2l_journal *journal, unsigned table, const uint8_t *key, struct p2l_span value, int *is_open_row)
+{
+    struct p2l_trade_write write = {0};
     if (journal->status == P2L_OK && !tell(journal, table, key))
         journal->status = P2L_NO_MEMORY;
     if (journal->status == P2L_OK && p2l_is_trade_table(journal->state, table))
-        journal->status = p2l_trade_rows_open(journal->state, key, &opening);
-    if (opening == P2L_IS_OPENED && !note_opening(journal, key))
+        journal->status = p2l_trade_write_begin(journal->state, table, key, value, &write);
+    if (journal->status == P2L_OK &&
+        ((write.has_opened && !note_opening(journal, key)) || (write.is_done && !note_cached(journal, table, key, write.old))))
         journal->status = P2L_NO_MEMORY;
-    if (opening == P2L_IS_LOOSE || table != INSTRUCTIONS)
-        return 0;
-    p2l_open_key(key, open_key);
-    return 1;
+    *is_open_row = write.is_open_row;
+    return journal->status == P2L_OK && !write.is_done;
 }
 
 int p2l_journal_put(struct p2l_journal *journal, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
 {
     struct p2l_path path;
     uint8_t open_key[64];
-    if (begin_write(journal, table, key, open_key)) {
+    int is_open_row;
+    if (!begin_write(journal, table, key, (struct p2l_span){value, size}, &is_open_row))
+        return journal->status == P2L_OK;
+    if (is_open_row) {
+        p2l_open_key(key, open_key);
         table = AFFIRMATIONS;
         key = open_key;
     }
-    if (journal->status == P2L_OK)
-        journal->status = note_row(journal, table, key, &path) ? p2l_state_put_at(journal->state, &path, value, size)
-                                                               : P2L_NO_MEMORY;
+    journal->status = note_row(journal, table, key, &path) ? p2l_state_put_at(journal->state, &path, value, size) : P2L_NO_MEMORY;
     return journal->status == P2L_OK;
 }
 
@@ -113,8 +121,13 @@ static int delete_stored(struct p2l_journal *journal, unsigned table, const uint
 int p2l_journal_delete(struct p2l_journal *journal, unsigned table, const uint8_t *key)
 {
     uint8_t open_key[64];
-    if (begin_write(journal, table, key, open_key))
+    int is_open_row;
+    if (!begin_write(journal, table, key, (struct p2l_span){NULL, 0}, &is_open_row))
+        return journal->status == P2L_OK;
+    if (is_open_row) {
+        p2l_open_key(key, open_key);
         delete_stored(journal, AFFIRMATIONS, open_key);
+    }
     return delete_stored(journal, table, key);
 }
 
@@ -139,9 +152,10 @@ void p2l_journal_take_back(struct p2l_journal *journal)
         if (note.table == OPENED)
             journal->status = p2l_trade_rows_close(journal->state, note.key);
         else if (note.was_there)
-            journal->status = p2l_state_put(journal->state, note.table, note.key, journal->notes + journal->size, note.size);
+            journal->status = (note.is_cached ? p2l_trade_row_put : p2l_state_put)(journal->state, note.table, note.key,
+                                                                                   journal->notes + journal->size, note.size);
         else
-            journal->status = p2l_state_delete(journal->state, note.table, note.key, &found);
+            journal->status = (note.is_cached ? p2l_trade_row_delete : p2l_state_delete)(journal->state, note.table, note.key, &found);
     }
 }
 

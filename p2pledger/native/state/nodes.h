@@ -50,7 +50,8 @@ struct p2l_state {
     struct p2l_cache *cache; /* NULL if all rows stay in memory */
     int64_t dirtied_bytes;   /* the memory of the rows that it and its ancestors added, and of the pages that they changed */
     struct p2l_store store;
-    struct p2l_memo *memo; /* NULL unless its writer has lent it one */
+    struct p2l_memo *memo;          /* NULL unless its writer has lent it one */
+    struct p2l_trade_cache *trades; /* NULL unless rows of instructions wait there (trade_cache.h) */
 };
 
 static inline int is_leaf(const struct p2l_node *node)

@@ -3,6 +3,7 @@
 #include "state/trade_rows.h"
 
 #include "allocator.h"
+#include "state/books.h"
 
 #include <stdlib.h>
 
@@ -22,96 +23,144 @@ static int follow_unless_open(const struct p2l_state *state, struct p2l_span sto
     return p2l_pointer_number(stored) != 0 && !get_open_row(state, id, &row) && p2l_pointer_follow(state, stored, id, member);
 }
 
-int p2l_member_find(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *member)
+static int find_in_record(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *member)
 {
     struct p2l_span stored;
     return p2l_state_get(state, INSTRUCTIONS, id, &stored) && follow_unless_open(state, stored, id, member);
+}
+
+int p2l_member_find(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *member)
+{
+    return p2l_trade_cache_find(state, id) == NULL && find_in_record(state, id, member);
+}
+
+const struct p2l_member *p2l_trade_rows_find(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *buffer)
+{
+    const struct p2l_cached_instruction *cached = p2l_trade_cache_find(state, id);
+    return cached != NULL ? &cached->member : find_in_record(state, id, buffer) ? buffer : NULL;
 }
 
 /* A pointer that leads nowhere is returned as it is. No rule can read it, so the node stops at a broken state. */
 static struct p2l_span instruction_row(const struct p2l_state *state, const uint8_t id[32], struct p2l_span stored,
                                        uint8_t *buffer)
 {
+    const struct p2l_cached_instruction *cached;
     struct p2l_member member;
     struct p2l_span row;
     if (p2l_pointer_number(stored) == 0)
         return stored;
+    if ((cached = p2l_trade_cache_find(state, id)) != NULL)
+        return cached->row;
     if (get_open_row(state, id, &row))
         return row;
     return p2l_pointer_follow(state, stored, id, &member) ? p2l_member_row(&member, buffer) : stored;
 }
 
-static size_t count_rows(const struct p2l_member *member, unsigned table)
+static int get_member_row(const struct p2l_member *member, unsigned table, const uint8_t *key, struct p2l_span *value)
 {
-    return table == LEGS ? member->leg_count : member->affirmation_count;
-}
-
-/* One of a member's legs or affirmations. */
-static struct p2l_span row_at(const struct p2l_member *member, unsigned table, size_t index, uint8_t key[64])
-{
-    memcpy(key, member->id, 32);
-    if (table == LEGS) {
-        p2l_store32(key + 32, (uint32_t)index);
-        return member->legs[index];
+    if (table == LEGS && p2l_load32(key + 32) < member->leg_count) {
+        *value = member->legs[p2l_load32(key + 32)];
+        return 1;
     }
-    memcpy(key + 32, member->affirmations[index].account, 32);
-    return member->affirmations[index].row;
+    for (size_t i = 0; table == AFFIRMATIONS && i < member->affirmation_count; i++)
+        if (memcmp(member->affirmations[i].account, key + 32, 32) == 0) {
+            *value = member->affirmations[i].row;
+            return 1;
+        }
+    return 0;
 }
 
 int p2l_trade_row_get(const struct p2l_state *state, unsigned table, const uint8_t *key, uint8_t *buffer,
                       struct p2l_span *value)
 {
+    const struct p2l_cached_instruction *cached;
     struct p2l_member member;
-    uint8_t own_key[64];
-    if (p2l_reserved_prefix_size(table, key) > 0)
-        return 0;
-    if (p2l_state_get(state, table, key, value)) {
-        if (table == INSTRUCTIONS)
-            *value = instruction_row(state, key, *value, buffer);
+    if (table == INSTRUCTIONS) {
+        if (!p2l_state_get(state, table, key, value))
+            return 0;
+        *value = instruction_row(state, key, *value, buffer);
         return 1;
     }
-    if (table == INSTRUCTIONS || !p2l_member_find(state, key, &member))
+    if (p2l_reserved_prefix_size(table, key) > 0)
         return 0;
-    for (size_t i = 0; i < count_rows(&member, table); i++) {
-        *value = row_at(&member, table, i, own_key);
-        if (memcmp(own_key, key, p2l_state_width(state, table)) == 0)
-            return 1;
-    }
-    return 0;
+    if ((cached = p2l_trade_cache_find(state, key)) != NULL)
+        return get_member_row(&cached->member, table, key, value);
+    return p2l_state_get(state, table, key, value) || (find_in_record(state, key, &member) && get_member_row(&member, table, key, value));
 }
 
-int p2l_trade_rows_open(struct p2l_state *state, const uint8_t id[32], enum p2l_opening *opening)
+/* Writes -------------------------------------------------------------------------------------------------------- */
+
+/* Opens a member, in the cache unless `cached` is NULL. */
+static int open_member(struct p2l_state *state, const struct p2l_member *member, uint64_t number,
+                       struct p2l_cached_instruction *cached)
 {
-    static const unsigned TABLES[] = {LEGS, AFFIRMATIONS};
+    uint8_t buffer[P2L_MEMBER_ROW_MAX];
+    const struct p2l_span row = p2l_member_row(member, buffer);
+    if (cached == NULL)
+        return p2l_member_put_loose(state, member, row);
+    cached->residence = P2L_IN_CACHE;
+    cached->number = number;
+    cached->row = row;
+    p2l_member_copy(&cached->member, member);
+    cached->member.id = cached->id;
+    /* The record's page may be evicted before the block ends. */
+    return p2l_trade_cache_keep(state, &cached->row) == P2L_OK ? p2l_trade_cache_keep_member(state, &cached->member) : P2L_NO_MEMORY;
+}
+
+/* Prepares an instruction that is not in the cache for a write to `table`. Sets `cached` if it is there afterwards. */
+static int open_instruction(struct p2l_state *state, unsigned table, const uint8_t id[32], struct p2l_cached_instruction **cached,
+                            struct p2l_trade_write *write)
+{
+    struct p2l_cached_instruction *entry;
     struct p2l_member member;
     struct p2l_span stored, row;
-    uint8_t key[64], buffer[P2L_MEMBER_ROW_MAX];
-    *opening = P2L_IS_LOOSE;
-    if (!p2l_state_get(state, INSTRUCTIONS, id, &stored) || p2l_pointer_number(stored) == 0)
+    const uint64_t number = p2l_state_get(state, INSTRUCTIONS, id, &stored) ? p2l_pointer_number(stored) : 0;
+    if (number == 0 && table == INSTRUCTIONS)
         return P2L_OK;
-    if (get_open_row(state, id, &row))
-        *opening = P2L_WAS_OPEN;
-    if (*opening == P2L_WAS_OPEN || !p2l_pointer_follow(state, stored, id, &member))
+    if (p2l_trade_cache_add(state, id, &entry) != P2L_OK)
+        return P2L_NO_MEMORY;
+    if (entry != NULL && entry->residence == P2L_IN_TREE)
+        entry = NULL;
+    if (number != 0 && get_open_row(state, id, &row)) {
+        write->is_open_row = table == INSTRUCTIONS;
+    } else if (number != 0 && p2l_pointer_follow(state, stored, id, &member)) {
+        write->has_opened = 1;
+        write->is_open_row = table == INSTRUCTIONS;
+        return open_member(state, &member, number, *cached = entry);
+    } else if (number == 0 && entry != NULL && !p2l_has_prefix(state, LEGS, id, 32) && !p2l_has_prefix(state, AFFIRMATIONS, id, 32)) {
+        entry->residence = P2L_IN_CACHE;
+        entry->number = entry->member.leg_count = entry->member.affirmation_count = 0;
+        entry->member.id = entry->id;
+        *cached = entry;
         return P2L_OK;
-    *opening = P2L_IS_OPENED;
-    for (int i = 0; i < 2; i++)
-        for (size_t index = 0; index < count_rows(&member, TABLES[i]); index++) {
-            row = row_at(&member, TABLES[i], index, key);
-            if (p2l_state_put(state, TABLES[i], key, row.data, row.size) != P2L_OK)
-                return P2L_NO_MEMORY;
-        }
-    row = p2l_member_row(&member, buffer);
-    p2l_open_key(id, key);
-    return p2l_state_put(state, AFFIRMATIONS, key, row.data, row.size);
+    }
+    if (entry != NULL)
+        entry->residence = P2L_IN_TREE;
+    return P2L_OK;
+}
+
+int p2l_trade_write_begin(struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span value,
+                          struct p2l_trade_write *write)
+{
+    struct p2l_cached_instruction *cached = p2l_trade_cache_find(state, key);
+    write->has_opened = write->is_done = write->is_open_row = 0;
+    if (cached == NULL && open_instruction(state, table, key, &cached, write) != P2L_OK)
+        return P2L_NO_MEMORY;
+    if (cached == NULL || (table == INSTRUCTIONS && cached->number == 0))
+        return P2L_OK;
+    write->is_open_row = table == INSTRUCTIONS;
+    write->is_done = p2l_cached_can_write(cached, table, key, value);
+    return write->is_done ? p2l_cached_write(state, cached, table, key, value, &write->old) : p2l_cached_write_back(state, cached);
 }
 
 int p2l_trade_row_put(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
 {
+    struct p2l_trade_write write;
     uint8_t open_key[64];
-    enum p2l_opening opening;
-    if (p2l_trade_rows_open(state, key, &opening) != P2L_OK)
-        return P2L_NO_MEMORY;
-    if (table != INSTRUCTIONS || opening == P2L_IS_LOOSE)
+    const int status = p2l_trade_write_begin(state, table, key, (struct p2l_span){value, size}, &write);
+    if (status != P2L_OK || write.is_done)
+        return status;
+    if (!write.is_open_row)
         return p2l_state_put(state, table, key, value, size);
     p2l_open_key(key, open_key);
     return p2l_state_put(state, AFFIRMATIONS, open_key, value, size);
@@ -119,25 +168,48 @@ int p2l_trade_row_put(struct p2l_state *state, unsigned table, const uint8_t *ke
 
 int p2l_trade_row_delete(struct p2l_state *state, unsigned table, const uint8_t *key, int *found)
 {
+    struct p2l_trade_write write;
     uint8_t open_key[64];
-    enum p2l_opening opening;
+    if (p2l_trade_write_begin(state, table, key, (struct p2l_span){NULL, 0}, &write) != P2L_OK)
+        return P2L_NO_MEMORY;
+    if (write.is_done) {
+        *found = write.old.data != NULL;
+        return P2L_OK;
+    }
     p2l_open_key(key, open_key);
-    if (p2l_trade_rows_open(state, key, &opening) != P2L_OK ||
-        (table == INSTRUCTIONS && opening != P2L_IS_LOOSE && p2l_state_delete(state, AFFIRMATIONS, open_key, found) != P2L_OK))
+    if (write.is_open_row && p2l_state_delete(state, AFFIRMATIONS, open_key, found) != P2L_OK)
         return P2L_NO_MEMORY;
     return p2l_state_delete(state, table, key, found);
 }
 
 int p2l_trade_rows_close(struct p2l_state *state, const uint8_t id[32])
 {
+    struct p2l_cached_instruction *cached = p2l_trade_cache_find(state, id);
     uint8_t open_key[64];
     uint64_t count;
     int found;
+    if (cached != NULL) {
+        cached->residence = P2L_NOT_WRITTEN;
+        return P2L_OK;
+    }
     p2l_open_key(id, open_key);
     if (p2l_state_delete(state, AFFIRMATIONS, open_key, &found) != P2L_OK ||
         p2l_state_delete_prefix(state, AFFIRMATIONS, id, 32, &count) != P2L_OK)
         return P2L_NO_MEMORY;
     return p2l_state_delete_prefix(state, LEGS, id, 32, &count);
+}
+
+int p2l_trade_legs_delete(struct p2l_state *state, const uint8_t id[32])
+{
+    struct p2l_cached_instruction *cached = p2l_trade_cache_find(state, id);
+    struct p2l_trade_write write;
+    uint64_t count;
+    if (cached == NULL && open_instruction(state, LEGS, id, &cached, &write) != P2L_OK)
+        return P2L_NO_MEMORY;
+    if (cached == NULL)
+        return p2l_state_delete_prefix(state, LEGS, id, 32, &count);
+    cached->member.leg_count = 0;
+    return P2L_OK;
 }
 
 int p2l_trade_rows_delete(struct p2l_state *state, const uint8_t id[32])
@@ -181,17 +253,28 @@ static const uint8_t *previous_id(const uint8_t id[32], uint8_t previous[32])
 void p2l_trade_cursor_open(struct p2l_trade_cursor *cursor, const struct p2l_state *state, unsigned table,
                            const uint8_t *prefix, size_t prefix_size, const uint8_t *after)
 {
+    const struct p2l_cached_instruction *cached;
     uint8_t previous[32];
     cursor->state = state;
     cursor->table = table;
-    p2l_cursor_open(&cursor->loose, state, table, prefix, prefix_size, after);
-    if (table == INSTRUCTIONS)
+    if (table == INSTRUCTIONS) {
+        p2l_cursor_open(&cursor->loose, state, table, prefix, prefix_size, after);
         return;
+    }
+    P2L_ASSERT(prefix_size >= 32 || p2l_trade_cache_at(state, 0) == NULL);
     if ((cursor->prefix_size = prefix_size) > 0)
         memcpy(cursor->prefix, prefix, prefix_size);
     if ((cursor->has_after = after != NULL))
         memcpy(cursor->after, after, p2l_state_width(state, table));
     cursor->next = cursor->count = 0;
+    if (prefix_size >= 32 && (cached = p2l_trade_cache_find(state, prefix)) != NULL) {
+        cursor->member = &cached->member;
+        cursor->count = p2l_member_count_rows(cursor->member, table);
+        cursor->id.data = cursor->loose_key.data = NULL;
+        return;
+    }
+    cursor->member = &cursor->stored;
+    p2l_cursor_open(&cursor->loose, state, table, prefix, prefix_size, after);
     p2l_cursor_open(&cursor->instructions, state, INSTRUCTIONS, prefix, prefix_size < 32 ? prefix_size : 32,
                     after != NULL ? previous_id(after, previous) : NULL);
     advance_loose(cursor);
@@ -209,7 +292,7 @@ int p2l_trade_cursor_next(struct p2l_trade_cursor *cursor, struct p2l_span *key,
     }
     for (;;) {
         while (cursor->next < cursor->count) {
-            *value = row_at(&cursor->member, cursor->table, cursor->next++, cursor->key);
+            *value = p2l_member_row_at(cursor->member, cursor->table, cursor->next++, cursor->key);
             *key = (struct p2l_span){cursor->key, width};
             if (memcmp(cursor->key, cursor->prefix, cursor->prefix_size) == 0 &&
                 (!cursor->has_after || memcmp(cursor->key, cursor->after, width) > 0))
@@ -217,9 +300,9 @@ int p2l_trade_cursor_next(struct p2l_trade_cursor *cursor, struct p2l_span *key,
         }
         if (cursor->id.data == NULL || (cursor->loose_key.data != NULL && memcmp(cursor->id.data, cursor->loose_key.data, 32) > 0))
             break;
-        if (follow_unless_open(cursor->state, cursor->pointer, cursor->id.data, &cursor->member)) {
+        if (follow_unless_open(cursor->state, cursor->pointer, cursor->id.data, &cursor->stored)) {
             cursor->next = 0;
-            cursor->count = count_rows(&cursor->member, cursor->table);
+            cursor->count = p2l_member_count_rows(cursor->member, cursor->table);
         }
         advance_instructions(cursor);
     }

@@ -5,7 +5,7 @@
 #ifndef P2L_TRADE_ROWS_H
 #define P2L_TRADE_ROWS_H
 
-#include "state/trade_records.h"
+#include "state/trade_cache.h"
 
 static inline int p2l_is_trade_table(const struct p2l_state *state, unsigned table)
 {
@@ -18,18 +18,29 @@ int p2l_member_find(const struct p2l_state *state, const uint8_t id[32], struct 
 int p2l_trade_row_get(const struct p2l_state *state, unsigned table, const uint8_t *key, uint8_t *buffer,
                       struct p2l_span *value);
 
-/* Precedes each write to an instruction's rows. It changes no row that a reader sees. Unless it is loose, the
- * instruction's own row then stands under p2l_open_key. P2L_OK or P2L_NO_MEMORY, like the functions below. */
-enum p2l_opening { P2L_IS_LOOSE, P2L_WAS_OPEN, P2L_IS_OPENED };
-int p2l_trade_rows_open(struct p2l_state *state, const uint8_t id[32], enum p2l_opening *opening);
-/* Undoes that, once the writes since then are undone. */
+/* The legs and affirmations of an instruction in a record or in the cache; NULL if they stand loose in the tree. */
+const struct p2l_member *p2l_trade_rows_find(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *buffer);
+
+/* Begins a write, and ends it too if the cache takes the row. The data of `value` is NULL for a deletion.
+ * P2L_OK or P2L_NO_MEMORY, like the functions below. */
+struct p2l_trade_write {
+    int has_opened;      /* It has opened a member, which changes no row that a reader sees. */
+    int is_done;         /* Otherwise the caller writes to the tree. */
+    int is_open_row;     /* The row is an open member's own, which stands under p2l_open_key there. */
+    struct p2l_span old; /* the former value if it is done; its data is NULL if there was none */
+};
+int p2l_trade_write_begin(struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span value,
+                          struct p2l_trade_write *write);
+/* Undoes the opening, once the writes since then are undone. */
 int p2l_trade_rows_close(struct p2l_state *state, const uint8_t id[32]);
 int p2l_trade_row_put(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size);
 int p2l_trade_row_delete(struct p2l_state *state, unsigned table, const uint8_t *key, int *found);
+int p2l_trade_legs_delete(struct p2l_state *state, const uint8_t id[32]);
 /* Deletes an instruction with its legs and affirmations. */
 int p2l_trade_rows_delete(struct p2l_state *state, const uint8_t id[32]);
 
-/* As p2l_cursor. A key and its value are valid until the next step. */
+/* As p2l_cursor. A key and its value are valid until the next step. In LEGS and AFFIRMATIONS, a prefix that is shorter than an
+ * identifier needs p2l_trade_cache_write_back first. */
 struct p2l_trade_cursor {
     const struct p2l_state *state;
     unsigned table;
@@ -38,7 +49,8 @@ struct p2l_trade_cursor {
     int has_after;
     struct p2l_cursor loose, instructions;
     struct p2l_span loose_key, loose_value, id, pointer; /* the next of each; the key's data is NULL at the end */
-    struct p2l_member member;
+    const struct p2l_member *member;
+    struct p2l_member stored;
     size_t next, count; /* of the member's rows */
     uint8_t key[64], row[P2L_MEMBER_ROW_MAX];
 };

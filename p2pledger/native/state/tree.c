@@ -34,6 +34,7 @@
 #include "state/nodes.h"
 
 #include "generated/numbers.h"
+#include "state/trade_cache.h"
 
 /* Nodes --------------------------------------------------------------------------------------------------------- */
 
@@ -187,6 +188,7 @@ struct p2l_state *p2l_state_branch(const struct p2l_state *state)
     memcpy(branch, state, offsetof(struct p2l_state, store));
     memset(&branch->store, 0, sizeof branch->store);
     branch->memo = NULL;
+    branch->trades = NULL;
     for (int table = 0; table < P2L_TABLES; table++)
         if (branch->tops[table] != NULL)
             node_retain(branch->tops[table]);
@@ -201,6 +203,7 @@ void p2l_state_free(struct p2l_state *state)
         if (state->tops[table] != NULL)
             p2l_node_release(&state->store, state->tops[table]);
     p2l_store_settle(&state->store, state->cache);
+    p2l_trade_cache_free(state);
     free(state);
 }
 
@@ -1153,6 +1156,7 @@ static void summit_update(struct p2l_state *state)
 
 void p2l_state_hash(struct p2l_state *state)
 {
+    P2L_ASSERT(state->trades == NULL);
     for (unsigned table = 0; table < P2L_TABLES; table++) {
         struct p2l_node *top = state->tops[table];
         if (top != NULL && !top->hashed && !p2l_gaps_fill(&top, 1, table))
