@@ -8,6 +8,7 @@
 #include "market/instructions.h"
 
 #include "allocator.h"
+#include "sorting.h"
 #include "state/differences.h"
 #include "state/trade_rows.h"
 
@@ -33,7 +34,7 @@ struct buffer {
 /* The changes of each index: an entry, followed by one byte that is 1 to add it and 0 to remove it. */
 struct update {
     const struct p2l_state *states[2]; /* before and after the block */
-    struct buffer changes[INDEXES], entries;
+    struct buffer changes[INDEXES], entries, spare;
     struct buffer participations, references; /* the changes of the two indexes by generation */
     struct buffer member_counts;              /* the outcomes of members, of which those of sub-accounts are not counted */
     int is_out_of_memory;
@@ -44,7 +45,7 @@ struct update {
     } assets[ASSETS_SEEN];
 };
 
-static int append(struct update *update, struct buffer *buffer, const uint8_t *bytes, size_t size)
+static inline int reserve(struct update *update, struct buffer *buffer, size_t size)
 {
     if (buffer->size + size > buffer->capacity) {
         size_t capacity = 2 * (buffer->size + size) + 1024;
@@ -56,6 +57,13 @@ static int append(struct update *update, struct buffer *buffer, const uint8_t *b
         buffer->bytes = memory;
         buffer->capacity = capacity;
     }
+    return 1;
+}
+
+static inline int append(struct update *update, struct buffer *buffer, const uint8_t *bytes, size_t size)
+{
+    if (!reserve(update, buffer, size))
+        return 0;
     if (size > 0)
         memcpy(buffer->bytes + buffer->size, bytes, size);
     buffer->size += size;
@@ -69,24 +77,16 @@ static inline int compare_bytes(const uint8_t *one, const uint8_t *other, size_t
     return left != right ? (left > right) - (left < right) : memcmp(one + 8, other + 8, width - 8);
 }
 
-static int compare_entries(const void *one, const void *other)
+/* Sorts the changes from `start` on, of entries with this width. */
+static int sort_changes(struct update *update, struct buffer *changes, size_t start, size_t width)
 {
-    return compare_bytes(one, other, ENTRY);
-}
-
-static int compare_generation_entries(const void *one, const void *other)
-{
-    return compare_bytes(one, other, GENERATION_ENTRY);
-}
-
-static int compare_shares(const void *one, const void *other)
-{
-    return memcmp(one, other, SHARE_ENTRY);
-}
-
-static int compare_counted(const void *one, const void *other)
-{
-    return memcmp(one, other, COUNTED);
+    const size_t size = changes->size - start;
+    if (size <= width + 1)
+        return 1;
+    if (!reserve(update, &update->spare, size))
+        return 0;
+    p2l_sort_items(changes->bytes + start, size / (width + 1), width + 1, width, update->spare.bytes);
+    return 1;
 }
 
 /* Entries ------------------------------------------------------------------------------------------------------- */
@@ -199,11 +199,11 @@ static int note_in_generation(struct update *update, struct buffer *changes, uin
 }
 
 /* Keeps one of each entry that was noted for a row, whose changes begin at `start`. */
-static void drop_repeated(struct buffer *changes, size_t start)
+static int drop_repeated(struct update *update, struct buffer *changes, size_t start)
 {
     size_t kept = start;
-    if (changes->size - start > ENTRY + 1)
-        qsort(changes->bytes + start, (changes->size - start) / (ENTRY + 1), ENTRY + 1, compare_entries);
+    if (!sort_changes(update, changes, start, ENTRY))
+        return 0;
     for (size_t at = start; at < changes->size; at += ENTRY + 1) {
         if (kept == start || memcmp(changes->bytes + kept - (ENTRY + 1), changes->bytes + at, ENTRY) != 0) {
             memmove(changes->bytes + kept, changes->bytes + at, ENTRY + 1);
@@ -211,6 +211,7 @@ static void drop_repeated(struct buffer *changes, size_t start)
         }
     }
     changes->size = kept;
+    return 1;
 }
 
 static int is_listed_by_asset(const struct update *update, int table, const uint8_t id[32])
@@ -304,9 +305,7 @@ static int note_open(struct update *update, const struct p2l_state *state, const
     if (!note_added_charges(update, row->added_charges, id, adds) ||
         !(row->member != NULL ? note_open_member(update, state, row->member, adds) : note_open_loose(update, state, id, adds)))
         return 0;
-    drop_repeated(by_account, accounts_start);
-    drop_repeated(by_asset, assets_start);
-    return 1;
+    return drop_repeated(update, by_account, accounts_start) && drop_repeated(update, by_asset, assets_start);
 }
 
 /* An offer is listed under the securities that it gives and takes. */
@@ -324,8 +323,7 @@ static int note_offer(struct update *update, const struct p2l_state *state, cons
         !note_security(update, state, INDEX_OFFERS_BY_ASSET, gives, id, adds) ||
         !note_security(update, state, INDEX_OFFERS_BY_ASSET, takes, id, adds))
         return 0;
-    drop_repeated(&update->changes[INDEX_OFFERS_BY_ASSET], start);
-    return 1;
+    return drop_repeated(update, &update->changes[INDEX_OFFERS_BY_ASSET], start);
 }
 
 /* The entries by which the rules find a repeated side. A member needs none if its identifier derives from its own reference. */
@@ -546,12 +544,12 @@ static void advance(struct walk *walk)
         walk->entry = NULL;
 }
 
-static struct walk sorted_walk(struct buffer *changes, size_t width, int (*compare)(const void *, const void *))
+/* Without memory it is empty. */
+static struct walk sorted_walk(struct update *update, struct buffer *changes, size_t width)
 {
     struct walk walk = {changes, width, 0, NULL, 0};
-    if (changes->size > 0)
-        qsort(changes->bytes, changes->size / (width + 1), width + 1, compare);
-    advance(&walk);
+    if (sort_changes(update, changes, 0, width))
+        advance(&walk);
     return walk;
 }
 
@@ -592,7 +590,7 @@ static size_t prefetch_rows(const struct p2l_state *state, int kind, int index, 
 
 static int write_counts(struct update *update, struct p2l_state *state)
 {
-    struct walk walk = sorted_walk(&update->changes[INDEX_OUTCOME_COUNTS], COUNTED, compare_counted);
+    struct walk walk = sorted_walk(update, &update->changes[INDEX_OUTCOME_COUNTS], COUNTED);
     size_t prefetched = 0;
     for (; walk.entry != NULL; advance(&walk)) {
         uint8_t key[KEY], row[2 + 9] = {0x92, 1};
@@ -718,14 +716,12 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
 static int write_index(struct update *update, struct p2l_state *state, int index)
 {
     struct buffer *changes = &update->changes[index];
-    return write_pages(update, state, index,
-                       index == INDEX_SHARES ? sorted_walk(changes, SHARE_ENTRY, compare_shares)
-                                             : sorted_walk(changes, ENTRY, compare_entries));
+    return write_pages(update, state, index, sorted_walk(update, changes, index == INDEX_SHARES ? SHARE_ENTRY : ENTRY));
 }
 
 static int write_generations(struct update *update, struct p2l_state *state, int index, struct buffer *changes)
 {
-    return write_pages(update, state, index, sorted_walk(changes, GENERATION_ENTRY, compare_generation_entries));
+    return write_pages(update, state, index, sorted_walk(update, changes, GENERATION_ENTRY));
 }
 
 static int delete_new_sides(struct update *update, struct p2l_state *state, const struct p2l_state *after)
@@ -763,5 +759,6 @@ int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *befo
     free(update.references.bytes);
     free(update.member_counts.bytes);
     free(update.entries.bytes);
+    free(update.spare.bytes);
     return update.is_out_of_memory ? P2L_NO_MEMORY : P2L_OK;
 }

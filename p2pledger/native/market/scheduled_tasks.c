@@ -87,6 +87,8 @@ int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, u
         if (key[8] == DUE_SETTLE && settled++ > prefetched) {
             p2l_prefetch_begin(state, &memo);
             prefetched += p2l_prefetch_settlements(state, time_ms);
+        } else if (key[8] == DUE_CYCLE) {
+            p2l_prefetch_begin(state, &memo);
         }
         if (!run_task(&exchange, key, &cost))
             break;

@@ -7,12 +7,14 @@
  * Many kinds of rows in SHARED are empty in most networks. A search for one would end at a random row of another kind, and load
  * its page. So the memo notes the empty kinds.
  *
- * It also keeps the accounts that the rules have resolved. A write to any row that they derive from forgets them all. */
+ * It also keeps the accounts that the rules have resolved. A write to any row that they derive from forgets them all.
+ *
+ * And it keeps the trade's record that was parsed last. Only packing changes records, and it follows no pointers. */
 
 #ifndef P2L_MEMO_H
 #define P2L_MEMO_H
 
-#include "p2l.h"
+#include "state/trade_records.h"
 
 enum { P2L_MEMO_BITS = 12, P2L_MEMO_ABSENCES = 512, P2L_MEMO_KEY_MIN = 16, P2L_MEMO_KEY_MAX = 81 };
 enum { P2L_MEMO_ACCOUNT_BITS = 9 };
@@ -33,6 +35,8 @@ struct p2l_memo {
     uint8_t shared_kinds[256]; /* for each first byte of a key in SHARED: unknown, without rows, or perhaps with some */
     uint8_t has_account[1 << P2L_MEMO_ACCOUNT_BITS];
     struct p2l_resolved_account accounts[1 << P2L_MEMO_ACCOUNT_BITS];
+    uint64_t record_number; /* 0 if it has none */
+    struct p2l_trade_record record;
 };
 
 /* Tables with shorter or longer keys are left out. The memo must be taken back, with NULL, before the call into the core ends:

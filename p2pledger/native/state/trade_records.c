@@ -3,6 +3,7 @@
 #include "state/trade_records.h"
 
 #include "messagepack.h"
+#include "state/nodes.h"
 
 static const uint8_t RECORD_TAG[27 + 1] = "p2pledger: record of trade:", OPEN_TAG[32 + 1] = "p2pledger: an open instruction: ";
 static const uint8_t LAST_NUMBER_KEY[81] = {LAST_TRADE_NUMBER};
@@ -169,14 +170,21 @@ void p2l_member_copy(struct p2l_member *copy, const struct p2l_member *member)
 
 int p2l_pointer_follow(const struct p2l_state *state, struct p2l_span row, const uint8_t id[32], struct p2l_member *member)
 {
-    struct p2l_trade_record record;
+    struct p2l_memo *memo = state->memo;
+    struct p2l_trade_record own, *record = memo != NULL ? &memo->record : &own;
     const struct p2l_member *found;
     const uint64_t number = p2l_pointer_number(row);
     uint8_t key[36];
-    if (number == 0 || !p2l_state_get(state, LEGS, p2l_trade_record_key(number, key), &row))
+    if (number == 0)
         return 0;
-    p2l_trade_record_read(row, &record);
-    if ((found = p2l_trade_record_member(&record, id)) != NULL)
+    if (memo == NULL || memo->record_number != number) {
+        if (!p2l_state_get(state, LEGS, p2l_trade_record_key(number, key), &row))
+            return 0;
+        p2l_trade_record_read(row, record);
+        if (memo != NULL)
+            memo->record_number = number;
+    }
+    if ((found = p2l_trade_record_member(record, id)) != NULL)
         p2l_member_copy(member, found);
     return found != NULL;
 }

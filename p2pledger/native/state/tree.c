@@ -235,6 +235,7 @@ void p2l_state_lend_memo(struct p2l_state *state, struct p2l_memo *memo, uint64_
             if (state->widths[table] < P2L_MEMO_KEY_MIN || state->widths[table] > P2L_MEMO_KEY_MAX)
                 tables &= ~(UINT64_C(1) << table);
         memo->tables = tables;
+        memo->record_number = 0;
     }
     state->memo = memo;
 }
