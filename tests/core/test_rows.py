@@ -222,7 +222,7 @@ class NativeBooks(Books):
 
 
 class ReferenceBooks(NativeBooks):
-    read, row, put = map(inspect.unwrap, (Books.read, Books.row, Books.put))
+    read, row, put, numbered_rows = map(inspect.unwrap, (Books.read, Books.row, Books.put, Books.numbered_rows))
 
     def encode_rows(self):
         for table, journal in self._journal.items():
@@ -252,6 +252,25 @@ def test_books_read_write_and_meter_alike():
             assert native.state.rows == reference.state.rows
             for books in both if rng.random() < 0.1 else ():
                 books.roll_back_to(books.savepoint())
+
+
+@pytest.mark.parametrize("second", [None, Holding(2).encode(), b"\x91\x09"])
+@pytest.mark.parametrize("written", [None, Holding(7), Holding(8).encode()])
+def test_numbered_rows_are_read_and_metered_alike(second, written):
+    prefix = bytes(44)
+    with core.empty_state(KEY_WIDTHS).branch() as branch:
+        for number, row in enumerate([Holding(1).encode(), second, Holding(3).encode()]):
+            if row:
+                branch.put(Table.HOLDINGS, prefix + number.to_bytes(4), row)
+        state = branch.commit()
+    for asked in prefix, prefix[1:], bytes(200), None:
+        native, reference = both = NativeBooks(Metered(state)), ReferenceBooks(Metered(state))
+        for books in both:
+            books.put(Holding, prefix + (3).to_bytes(4), written)
+        assert outcome(native.numbered_rows, Holding, asked) == outcome(reference.numbered_rows, Holding, asked)
+        assert native.state.rows == reference.state.rows
+    if second is None:
+        assert Books(state).numbered_rows(Holding, prefix) == [Holding(1)]
 
 
 def test_errors_keep_their_effect_on_a_block():

@@ -274,6 +274,14 @@ class Books:
         row = seen[key] = None if stored is None else decode_row(kind, stored)
         return row
 
+    @accelerate("numbered", decode_row)
+    def numbered_rows(self, kind: type[RowT], prefix: bytes) -> list[RowT]:
+        """Return the rows whose keys are a prefix and the numbers 0, 1, ... in four bytes, up to the first gap."""
+        rows: list[RowT] = []
+        while (row := self.row(kind, prefix + len(rows).to_bytes(4))) is not None:
+            rows.append(row)
+        return rows
+
     @accelerate("put")
     def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
         """Write a typed row to the journal. None deletes the row."""

@@ -242,7 +242,7 @@ def listed_parts(state: Readable, index: Index[Any], subjects: Collection[bytes]
             entries = _entries_after(state, pages, generation, b"")
             parts = [each[SUBJECT_BYTES:] for each in entries if each[:SUBJECT_BYTES] in wanted]
             streams.append(sorted(part for part in parts if part >= start))
-    return merge(*streams)
+    return iter(streams[0]) if len(streams) == 1 else merge(*streams)
 
 
 def all_parts(state: Readable, index: Index[Any]) -> set[bytes]:

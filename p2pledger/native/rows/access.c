@@ -2,7 +2,7 @@
 
 #include "rows/rows.h"
 
-#include "p2l.h"
+#include "internal.h"
 
 #include <string.h>
 
@@ -189,6 +189,33 @@ PyObject *p2l_rows_get(const struct p2l_python_call *call)
     }
     Py_DECREF(table);
     return row;
+}
+
+/* Books.numbered_rows(self, kind, prefix). Context: decode_row. It may decline midway, since the rows read so far are cached. */
+PyObject *p2l_rows_numbered(const struct p2l_python_call *call)
+{
+    uint8_t bytes[P2L_KEY_WIDTH_MAX];
+    Py_ssize_t size;
+    PyObject *rows;
+    if (call->count != 3 || !PyBytes_CheckExact(call->arguments[2]) ||
+        (size = PyBytes_GET_SIZE(call->arguments[2])) > P2L_KEY_WIDTH_MAX - 4 || (rows = PyList_New(0)) == NULL)
+        return NULL;
+    memcpy(bytes, PyBytes_AS_STRING(call->arguments[2]), (size_t)size);
+    for (uint32_t number = 0;; number++) {
+        PyObject *key, *row = NULL;
+        p2l_store32(bytes + size, number);
+        if ((key = PyBytes_FromStringAndSize((const char *)bytes, size + 4)) != NULL) {
+            PyObject *const getting[] = {call->arguments[0], call->arguments[1], key};
+            row = p2l_rows_get(&(struct p2l_python_call){call->context, getting, 3, NULL});
+            Py_DECREF(key);
+        }
+        if (row == NULL || (row != Py_None && PyList_Append(rows, row) < 0))
+            Py_CLEAR(rows);
+        const int is_over = rows == NULL || row == Py_None;
+        Py_XDECREF(row);
+        if (is_over)
+            return rows;
+    }
 }
 
 /* Books.put(self, kind, key, row). */

@@ -147,6 +147,7 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow, *, with_a
     stated = legs_of(books, identifier)
     legs = legs_by_firm(row, stated)
     by, counterparty = firms_of(row)
+    principal = principal_legs(legs)
     statement = Statement.of(
         by=by,
         counterparty=counterparty,
@@ -155,10 +156,12 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow, *, with_a
         settle_day=row.settle_day,
         calendar=row.calendar,
         tolerance=row.tolerance,
-        legs=[(leg, require_asset(books, leg.asset).kind) for leg in principal_legs(legs)],
+        legs=[(leg, require_asset(books, leg.asset).kind) for leg in principal],
     )
-    charges = tuple(replace(legs[at], is_charge=False) for at in sorted_numbers(legs, is_charge=True))
-    return replace(statement, accounts=stated_accounts(row, stated) if with_accounts else b"", charges=charges)
+    if len(principal) < len(legs):
+        charges = tuple(replace(legs[at], is_charge=False) for at in sorted_numbers(legs, is_charge=True))
+        statement = replace(statement, charges=charges)
+    return replace(statement, accounts=stated_accounts(row, stated)) if with_accounts else statement
 
 
 def match_instruction(

@@ -88,8 +88,20 @@ def has_split_price(books: Books, legs: Sequence[LegRow], venue: bytes) -> bool:
     return max(excess.values()) > 0
 
 
+def _is_bare_exchange(books: Books, legs: Sequence[LegRow]) -> bool:
+    """Return whether two accounts exchange two unlabelled legs. Most trades do, and neither leg can be a charge."""
+    if len(legs) != 2:
+        return False
+    one, other = legs
+    for leg in legs:
+        require_asset(books, leg.asset)  # A closed register must be noticed in either case.
+    return one.giver == other.taker != one.taker == other.giver and not (one.is_charge or other.is_charge)
+
+
 def label_charges(books: Books, legs: Sequence[LegRow], venue: bytes) -> list[LegRow]:
     """Return an instruction's legs with their labels. ``venue`` is its place of trade, or empty."""
+    if _is_bare_exchange(books, legs):
+        return list(legs)
     is_cash = [require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs]
     ends = [(holder_of(books, leg.giver), holder_of(books, leg.taker)) for leg in legs]
     venue_firm = venue and holder_of(books, venue)

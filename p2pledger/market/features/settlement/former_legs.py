@@ -42,6 +42,8 @@ def former_legs(books: Books, identifier: bytes, row: InstructionRow) -> list[Fo
 
 def agreed_legs(books: Books, identifier: bytes, row: InstructionRow) -> list[LegRow]:
     """Return the legs before an open instruction's first transformation; none if it has had no transformation."""
+    if not row.transformed_ms:
+        return []
     return [each.leg for each in former_legs(books, identifier, row) if not each.from_ms]
 
 

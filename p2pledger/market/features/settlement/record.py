@@ -55,7 +55,7 @@ def firm_of(books: Books, account: bytes) -> FirmId:
 
 def record_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeRecord:
     """Return the record of a principal's row, which need not be written yet."""
-    followers = tuple(require_instruction(books, follower) for follower in row.followers)
+    followers = tuple([require_instruction(books, follower) for follower in row.followers])
     return TradeRecord(TradeId(identifier), row, tuple(legs_of(books, identifier)), followers)
 
 

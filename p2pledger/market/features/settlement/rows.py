@@ -302,7 +302,7 @@ class InstructionRow(TableRow):
     @property
     def is_side(self) -> bool:
         """Whether the instruction is one firm's booking of a trade with another."""
-        return self.is_bilateral and bool(self.own_reference)
+        return bool(self.own_reference) and self.is_bilateral
 
     @property
     def is_unmatched(self) -> bool:
@@ -312,7 +312,9 @@ class InstructionRow(TableRow):
     @property
     def followers(self) -> list[bytes]:
         """A principal's pair and its linked sides."""
-        return split_identifiers(self.pair + self.links)
+        if self.links:
+            return split_identifiers(self.pair + self.links)
+        return [self.pair] if self.pair else []
 
     @property
     def name(self) -> str:
@@ -423,9 +425,7 @@ def legs_of(books: Books, identifier: bytes) -> list[LegRow]:
 
     With retention, the second half of a pair has no rows for legs that repeat those of its principal.
     """
-    legs: list[LegRow] = []
-    while (leg := books.row(LegRow, leg_key(identifier, len(legs)))) is not None:
-        legs.append(leg)
+    legs = books.numbered_rows(LegRow, identifier)
     if not legs and (row := books.row(InstructionRow, identifier)) is not None and not row.is_principal:
         return legs_of(books, row.pair)
     return legs

@@ -541,6 +541,8 @@ def _may_withdraw(books: Books, block: BlockContext, identifier: bytes, row: Ins
     """Return whether a party's matched trade does not bind the others yet, and so does not bind the party either."""
     if not block.has(Gate.FIRMS_MATCH) or not row.is_bilateral or row.matched is Matched.UNMATCHED:
         return False
+    if row.affirmed == row.participants:
+        return False
     undecided = {holder_of(books, each) for each, said in participants_of(books, identifier) if not said.affirmed}
     return account in (row.by, row.counterparty) and bool(undecided - {holder_of(books, account)})
 

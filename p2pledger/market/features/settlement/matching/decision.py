@@ -43,6 +43,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     KeyedInstruction,
     TradeKey,
     charge,
+    has_listings,
     listed,
     terms_key,
     with_equal_terms,
@@ -98,7 +99,7 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
 
     An allocation can be over the counter too, so only a reference tells such a side from it.
     """
-    if side.row.venue or (side.row.otc and key.reference):
+    if side.row.venue or (side.row.otc and key.reference) or not has_listings(books, key.trade_day):
         return TradeId(b"")
     terms = terms_key(books, key, side.row, side.legs)
     for identifier, _ in with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS):

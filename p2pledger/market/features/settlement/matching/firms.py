@@ -72,12 +72,14 @@ def write_labels(books: Books, identifier: bytes, row: InstructionRow) -> None:
     """Mark the charges among a complete instruction's legs."""
     legs = legs_of(books, identifier)
     for index, leg in enumerate(label_charges(books, legs, row.place_of_trade)):
-        if leg != legs[index]:
+        if leg.is_charge != legs[index].is_charge:
             books.put(LegRow, leg_key(identifier, index), leg)
 
 
 def with_clients(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Return a bilateral instruction's row with the clients that it states for the other firm, unwritten."""
+    if not row.firms:
+        return replace(row, clients=b"")
     accounts = (account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker))
     clients = {account for account, role in zip(accounts, row.firms[64:], strict=False) if role == COUNTERPARTY}
     return replace(row, clients=b"".join(sorted(clients - {firms_of(row)[1]})))

@@ -222,7 +222,7 @@ def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | Non
     """
     rows = books.rows(Statement, _groups(mine)[search.group], search.after or None)
     for compared, (key, other) in enumerate(rows, 1):
-        is_match = all(mine.agrees(other, field.name) for field in MATCHING_FIELDS)
+        is_match = mine.matches(other)
         if is_match or compared == MOST_COUNTERPARTS:
             return (key, other) if is_match else None, Search(search.instruction, search.group, key)
     return None, None if search.group else Search(search.instruction, 1)
@@ -254,7 +254,7 @@ def _search(
                 steps.take()
                 # Digests of terms can be made to collide.
                 steps.effort.is_unusual |= _leg_count(other) > LEGS_IN_BASE_COST
-                if all(mine.agrees(other, field.name) for field in MATCHING_FIELDS):
+                if mine.matches(other):
                     apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
                     if best is None or apart < best[0]:
                         best = apart, key[32:], other

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import customer_of
 from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
+from p2pledger.market.features.settlement.charges import charges_of
 from p2pledger.market.features.settlement.matching.firms import (
     firms_of,
     legs_by_firm,
@@ -29,6 +31,19 @@ def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeReco
     is_head = is_seller(books, new.row, new.principal_legs)
     is_head &= not is_seller(books, waiting.row, waiting.principal_legs)
     head, tail = (new, waiting) if is_head else (waiting, new)
+    if head.row.firms or tail.row.firms or charges_of(tail.legs):
+        head_row, tail_row = _reconcile(books, block, head, tail)
+    else:  # Both name the same accounts, apart from the head's charges.
+        head_row, tail_row = head.row, tail.row
+        require_able_to_trade(books, block, head.id, head.row)
+        require_unexpelled(books, [tail.sender])
+    merge_pair(books, block, head.id, head_row, tail.id, tail_row, last or _late_sender(books, new.row, waiting.row))
+
+
+def _reconcile(
+    books: Books, block: BlockContext, head: TradeRecord, tail: TradeRecord
+) -> tuple[InstructionRow, InstructionRow]:
+    """Give both instructions the same accounts, and the head the charges that only the tail has. Return their rows."""
     tolerance = min(head.row.tolerance, tail.row.tolerance)
     numbers = corresponding_legs(legs_by_firm(head.row, head.legs), legs_by_firm(tail.row, tail.legs), tolerance)
     head_row, tail_row = _exchange_accounts(books, head, tail, numbers)
@@ -39,7 +54,7 @@ def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeReco
         if not all(require_participant(books, tail.id, each.giver).affirmed for each in added):
             raise Refused(Reason.NOT_MATCHED, "a charge's payer has not affirmed")
         head_row = replace(head_row, added_charges=added)
-    merge_pair(books, block, head.id, head_row, tail.id, tail_row, last or _late_sender(books, new.row, waiting.row))
+    return head_row, tail_row
 
 
 def _exchange_accounts(

@@ -78,6 +78,7 @@ MATCHING_FIELDS: Final = (
 """The compared fields, in the order in which a mismatch is reported."""
 _LEG_ORDER: Final = attrgetter("giver", "taker", "asset", "amount")
 _mandatory_of: Final = attrgetter(*(field.name for field in MATCHING_FIELDS if field.kind == "mandatory"))
+_NOT_MANDATORY: Final = tuple(field.name for field in MATCHING_FIELDS if field.kind != "mandatory")
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,29 +166,34 @@ class Statement(TableRow):
     def _pays_all_but(self, numbers: Iterable[int]) -> bool:
         return all(self.charges[at].giver == self.by for at in set(range(len(self.charges))).difference(numbers))
 
+    def matches(self, other: Statement) -> bool:
+        """Return whether the other side agrees in all ``MATCHING_FIELDS``."""
+        return _mandatory_of(self) == _mandatory_of(other) and all(self.agrees(other, name) for name in _NOT_MANDATORY)
+
     def agrees(self, other: Statement, name: str) -> bool:
         """Return whether the other side's value of a field is equal, or within the tolerance."""
+        mine, theirs = getattr(self, name), getattr(other, name)
+        if mine == theirs:
+            return True
         if name == "accounts":
-            ends = zip(self.stated_accounts, other.stated_accounts, strict=False)
-            return all(one == two or UNSTATED in (one, two) for one, two in ends)
+            for at in range(0, min(len(mine), len(theirs)), ACCOUNT_BYTES):
+                one, two = mine[at : at + ACCOUNT_BYTES], theirs[at : at + ACCOUNT_BYTES]
+                if one != two and UNSTATED not in (one, two):
+                    return False
+            return True
         most = min(self.tolerance, other.tolerance)
         if name == "charges":
-            common = _common_charges(self.charges, other.charges, most)
+            common = _common_charges(mine, theirs, most)
             return self._pays_all_but(common.keys()) and other._pays_all_but(common.values())
         if name == "amounts":
-            if len(self.amounts) != len(other.amounts):
-                return False
-            return all(abs(one - two) <= most for one, two in zip(self.amounts, other.amounts, strict=True))
-        mine, theirs = getattr(self, name), getattr(other, name)
-        if name == "reference" and not (mine and theirs):
-            return True
-        return bool(mine == theirs)
+            return len(mine) == len(theirs) and all(abs(one - two) <= most for one, two in zip(mine, theirs, strict=True))
+        return name == "reference" and not (mine and theirs)
 
 
 def sorted_numbers(legs: Sequence[LegRow], *, is_charge: bool = False) -> list[int]:
     """Return the numbers of the principal legs, or of the charges, in the order in which they are compared."""
-    numbers = (at for at, leg in enumerate(legs) if leg.is_charge == is_charge)
-    return sorted(numbers, key=lambda at: _LEG_ORDER(legs[at]))
+    ranked = sorted([(_LEG_ORDER(leg), at) for at, leg in enumerate(legs) if leg.is_charge == is_charge])
+    return [at for _, at in ranked]
 
 
 def corresponding_legs(ours: Sequence[LegRow], theirs: Sequence[LegRow], tolerance: int) -> dict[int, int]:

@@ -149,9 +149,10 @@ def key_of_legs(books: Books, legs: Sequence[LegRow], trade_day: int, reference:
     keys = set()
     for leg in legs:
         if require_asset(books, leg.asset).kind is AssetKind.SECURITY:
-            firms = {holder_of(books, leg.giver), holder_of(books, leg.taker)}
-            ends = firms if len(firms) == 2 else {leg.giver, leg.taker}
-            keys.add(TradeKey(trade_day, tuple(sorted(ends)), leg.asset, reference))
+            ends = holder_of(books, leg.giver), holder_of(books, leg.taker)
+            if ends[0] == ends[1]:
+                ends = leg.giver, leg.taker
+            keys.add(TradeKey(trade_day, tuple(sorted({*ends})), leg.asset, reference))
     return keys.pop() if len(keys) == 1 else None
 
 
@@ -177,6 +178,11 @@ def listed(books: Books, key: TradeKey, *classes: int, only: bytes = b"") -> lis
     """Return the first instructions of these classes with a trade key, or ``only`` that one."""
     scans = (books.rows(KeyedInstruction, KeyedInstruction.prefix(key.prefix(each) + only)) for each in classes)
     return [(row_key[38:70], row) for row_key, row in islice(chain.from_iterable(scans), MAX_CANDIDATES)]
+
+
+def has_listings(books: Books, trade_day: int) -> bool:
+    """Return whether anything is listed for a trade date. If not, a search need not compute its ``TermsKey``."""
+    return any(books.rows(KeyedInstruction, KeyedInstruction.prefix(min(trade_day, LAST_DAY).to_bytes(4))))
 
 
 def with_equal_terms(books: Books, terms: TermsKey, *classes: int) -> list[tuple[bytes, KeyedInstruction]]:
@@ -260,14 +266,15 @@ def list_by_terms(
 
     Sides seek a venue's trade, or another that ``is_reported``. Reports seek the firms' own trades.
     """
-    record, class_ = record_of(books, identifier, trade), 0
+    class_ = 0
     if is_reported or trade.origin is Origin.VENUE:
         class_ = unbooked_firms(books, key, trade)
-    elif not trade.venue and any(not side.otc for side in record.sides) and any(venues_of(books, key.security)):
-        class_ = UNREPORTED
+    elif not trade.venue and any(venues_of(books, key.security)):
+        class_ = 0 if all(side.otc for side in record_of(books, identifier, trade).sides) else UNREPORTED
     if class_:
         kept = kept or agreed_legs(books, identifier, trade)
-        _put_listing(books, key, terms_key(books, key, trade, kept or record.legs).row_key(class_, identifier), kept)
+        terms = terms_key(books, key, trade, kept or legs_of(books, identifier))
+        _put_listing(books, key, terms.row_key(class_, identifier), kept)
 
 
 def list_side_by_terms(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow) -> None:
@@ -286,6 +293,8 @@ def unlist_by_terms(books: Books, terms: TermsKey, identifier: bytes, *classes: 
 def find_by_terms(
     books: Books, terms: TermsKey, identifier: bytes, classes: Sequence[int] = range(1, UNREPORTED + 1)
 ) -> tuple[bytes, KeyedInstruction] | None:
+    if not any(books.rows(KeyedInstruction, KeyedInstruction.prefix(terms.group))):
+        return None
     for row_key in (terms.row_key(each, identifier) for each in classes):
         if (row := books.row(KeyedInstruction, row_key)) is not None:
             return row_key, row
@@ -298,7 +307,8 @@ def _listings(books: Books, identifier: bytes, row: InstructionRow) -> Iterator[
     if (key := key_of(books, identifier, row)) and (found := find_listing(books, key, identifier)):
         yield found
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
-    if upgrade and upgrade.terms_height and (key := subject_of(books, identifier, row)):
+    key = subject_of(books, identifier, row) if upgrade and upgrade.terms_height else None
+    if key and has_listings(books, key.trade_day):
         terms = terms_key(books, key, row, agreed_legs(books, identifier, row) or legs_of(books, identifier))
         if found := find_by_terms(books, terms, identifier):
             yield found
