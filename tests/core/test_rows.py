@@ -273,6 +273,22 @@ def test_numbered_rows_are_read_and_metered_alike(second, written):
         assert Books(state).numbered_rows(Holding, prefix) == [Holding(1)]
 
 
+def test_written_keys():
+    keys = [b"", b"a", b"ab", b"b", b"aa", b"a\0"]
+    for journal in {}, dict.fromkeys(keys), dict.fromkeys([*keys, "a"]), keys:
+        for prefix in b"", b"a", b"abc", "a":
+            for after in None, b"aa":
+                compare(books_module._keys_written, journal, prefix, after)
+
+
+def test_has_rows_sees_own_writes():
+    books = Books(sample_state())
+    assert [books.has_rows(Sample, Sample.prefix(each)) for each in (b"\1", b"\3")] == [True, False]
+    books.put(Sample, Sample.key(b"\1"), None)
+    books.put(Sample, Sample.key(b"\3"), SAMPLE)
+    assert [books.has_rows(Sample, Sample.prefix(each)) for each in (b"\1", b"\3")] == [False, True]
+
+
 def test_errors_keep_their_effect_on_a_block():
     books = Books(state := sample_state())
     assert outcome(replace, Holding(), free=-1) == (AssertionError, "a holding is negative", True)

@@ -110,6 +110,59 @@ def test_random_writes_read_back_and_are_stored_alike_in_any_order(compiled, see
     assert play(_reference, seed) == play(compiled, seed) == play(compiled, seed, is_shuffled=True)
 
 
+def play_through_cache(core, seed):
+    """Return the answers to random calls between random writes. Only some of these calls empty the core's cache."""
+    generator, model, answers = random.Random(seed), {}, []
+    version = core.empty_state(KEY_WIDTHS)
+    for _ in range(25):
+        with version.branch() as branch:
+            for _ in range(generator.randrange(1, 12)):
+                writes = draw_writes(generator, model)
+                early = generator.sample(list(writes.items()), len(writes) // 4)
+                for (table, key), value in [*early, *writes.items()]:
+                    answers.append(branch.delete(table, key) if value is None else branch.put(table, key, value))
+                model = {place: value for place, value in (model | writes).items() if value is not None}
+                name, table = generator.choice([*(key[:32] for _, key in writes), NAMES[2]]), generator.choice(TABLES)
+                assert branch.scan(table, name) == [row for row in rows_of(model, table) if row[0].startswith(name)]
+                assert all(branch.get(*place) == value for place, value in writes.items())
+                keys = [key for key, _ in rows_of(model, table)]
+                calls = [("root",), ("count", table), ("scan", STORED + table), ("has_any", table, keys[:2])]
+                calls += [("scan", table, name[:1]), *[("get", STORED + table, key) for key in keys[:1]]]
+                if generator.random() < 0.1:
+                    method, *arguments = generator.choice(calls)
+                    answers.append(getattr(branch, method)(*arguments))
+            branch.pack_trades(version)
+            version = branch.commit()
+        answers.append(version.root())
+    return answers
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_the_cache_of_written_instructions_changes_no_answer(compiled, seed):
+    assert play_through_cache(compiled, seed) == play_through_cache(_reference, seed)
+
+
+@pytest.mark.slow
+def test_instructions_beyond_the_cache_are_packed_alike(compiled):
+    names = [sha256(number.to_bytes(4)).digest() for number in range(2**16 + 100)]
+    version, roots = compiled.empty_state(KEY_WIDTHS), []
+    for leg in b"first leg", b"second leg":
+        writes = [((LEGS, leg_key(name, 0)), leg) for name in names]
+        writes += [((INSTRUCTIONS, name), b"\x91\1") for name in names]
+        for is_written_back in True, False:
+            with version.branch() as branch:
+                write(branch, writes)
+                if is_written_back:
+                    branch.root()
+                branch.pack_trades(version)
+                after = branch.commit()
+            roots.append(after.root())
+        assert roots[-2] == roots[-1]
+        assert after.count(LEGS) == len(names)
+        assert [after.get(LEGS, leg_key(name, 0)) for name in (names[0], names[-1])] == [leg, leg]
+        version = after
+
+
 def packed(version, writes):
     with version.branch() as branch:
         write(branch, writes.items())

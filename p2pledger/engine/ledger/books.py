@@ -175,6 +175,12 @@ def _check_key(table: Table, key: bytes) -> bytes:
     return key
 
 
+@accelerate("written")
+def _keys_written(journal: dict[bytes, JournalEntry], prefix: bytes, after: bytes | None) -> list[bytes]:
+    """Return a journal's keys with this prefix and after ``after``, in descending order."""
+    return sorted([key for key in journal if key.startswith(prefix) and (after is None or key > after)], reverse=True)
+
+
 @accelerate("encode_journal", _MAX_ROW_BYTES)
 def _encode_journal(table: Table, journal: dict[bytes, JournalEntry]) -> None:
     for key, row in journal.items():
@@ -297,10 +303,9 @@ class Books:
             prefix = kind.prefix()  # Other kinds stand in the same table.
         journal = self._journal.setdefault(kind.table, {})
         page = self._state.scan(kind.table, prefix, after, _FIRST_PAGE_ROWS)
-        if not page and not journal:
+        written = _keys_written(journal, prefix, after) if journal else []
+        if not page and not written:
             return  # Most searches find nothing.
-        written = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
-        written.sort(reverse=True)
         is_whole = len(page) < _FIRST_PAGE_ROWS
         for key, stored in page if is_whole else _iterate_pages(page, self._state, kind.table, prefix):
             while written and written[-1] <= key:
@@ -312,6 +317,13 @@ class Books:
         for key in reversed(written):
             if (row := _entry_as_row(kind, journal[key])) is not None:
                 yield key, row
+
+    def has_rows(self, kind: type[Row], prefix: bytes) -> bool:
+        """Return whether a row with this prefix exists, including own writes."""
+        journal = self._journal.get(kind.table)
+        if journal and _keys_written(journal, prefix, None):
+            return any(self.rows(kind, prefix))
+        return bool(self._state.scan(kind.table, prefix, None, 1))
 
     def encoded_rows(self, table: Table, limit: int) -> tuple[tuple[bytes, bytes], ...]:
         """Return (key, bytes) of all rows of a small table, in key order. ``limit`` is its usual bound."""

@@ -58,6 +58,8 @@ def conclude_plain_trade(books: Books, block: BlockContext, operations: Sequence
 
 def _conclude(books: Books, block: BlockContext, operations: Sequence[Operation]) -> Sequence[TradeLeg]:
     """Return the legs of the plain trade, or none if no rule concerns its assets."""
+    if not books.report_entries and not any(type(each) in (PayAcross, Allocate) for each in operations):
+        return ()
     moved = [
         TradeLeg(each.source, each.target, each.asset, each.amount)
         for each in books.report_entries

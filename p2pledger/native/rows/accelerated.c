@@ -24,6 +24,7 @@ static const struct accelerator {
     {"decode_any", p2l_rows_decode_any, 0, {&PyDict_Type}},
     {"get", p2l_rows_get, 0, {&PyBaseObject_Type}},
     {"numbered", p2l_rows_numbered, 0, {&PyBaseObject_Type}},
+    {"written", p2l_rows_written, 0, {NULL}},
     {"put", p2l_rows_put, 0, {NULL}},
     {"encode_journal", p2l_rows_encode_journal, 0, {&PyLong_Type}},
 };

@@ -218,6 +218,25 @@ PyObject *p2l_rows_numbered(const struct p2l_python_call *call)
     }
 }
 
+/* _keys_written(journal, prefix, after), without an `after`. */
+PyObject *p2l_rows_written(const struct p2l_python_call *call)
+{
+    PyObject *keys, *key;
+    Py_ssize_t position = 0;
+    if (call->count != 3 || !PyDict_CheckExact(call->arguments[0]) || !PyBytes_CheckExact(call->arguments[1]) ||
+        call->arguments[2] != Py_None || (keys = PyList_New(0)) == NULL)
+        return NULL;
+    const char *prefix = PyBytes_AS_STRING(call->arguments[1]);
+    const Py_ssize_t size = PyBytes_GET_SIZE(call->arguments[1]);
+    while (keys != NULL && PyDict_Next(call->arguments[0], &position, &key, NULL))
+        if (!PyBytes_CheckExact(key) ||
+            (PyBytes_GET_SIZE(key) >= size && memcmp(PyBytes_AS_STRING(key), prefix, (size_t)size) == 0 && PyList_Append(keys, key) < 0))
+            Py_CLEAR(keys);
+    if (keys != NULL && (PyList_Sort(keys) < 0 || PyList_Reverse(keys) < 0))
+        Py_CLEAR(keys);
+    return keys;
+}
+
 /* Books.put(self, kind, key, row). */
 PyObject *p2l_rows_put(const struct p2l_python_call *call)
 {

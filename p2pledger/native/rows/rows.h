@@ -45,7 +45,7 @@ p2l_accelerator p2l_rows_init, p2l_rows_replace;
 p2l_accelerator p2l_rows_restore, p2l_rows_decode, p2l_rows_encode;
 /* access.c */
 p2l_accelerator p2l_rows_key, p2l_rows_hash, p2l_rows_decode_any, p2l_rows_read, p2l_rows_get, p2l_rows_numbered, p2l_rows_put,
-    p2l_rows_encode_journal;
+    p2l_rows_written, p2l_rows_encode_journal;
 
 /* After a failed call without side effects: declines if the error is about the data, and lets others, such as MemoryError, pass. */
 static inline PyObject *p2l_rows_decline_invalid(void)

@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING, Final
 from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -180,7 +181,8 @@ def match_instruction(
     note_agreement(books, block, identifier, require_instruction(books, identifier), last)
     if block.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
-    if block.has(Gate.PLACE_OF_TRADE) and (key := subject_of(books, identifier, row)):
+    may_be_sought = not (row.pair and books.is_empty(Table.VENUES))  # Only a venue's report seeks a pair by its terms.
+    if block.has(Gate.PLACE_OF_TRADE) and may_be_sought and (key := subject_of(books, identifier, row)):
         list_by_terms(books, key, identifier, row)
 
 

@@ -38,8 +38,10 @@ def has_unusual_rows(books: Books, row: InstructionRow) -> bool:
     """Return whether an instruction or one of its followers has more than the core's rows have room for."""
     if row.added_charges or len(row.links) > 32 * USUAL_LINKS:
         return True
-    rows = (row, *(require_instruction(books, follower) for follower in row.followers))
-    return any(len(each.clients) > 32 * USUAL_CLIENTS for each in rows)
+    is_unusual = len(row.clients) > 32 * USUAL_CLIENTS
+    for follower in row.followers:
+        is_unusual |= len(require_instruction(books, follower).clients) > 32 * USUAL_CLIENTS
+    return is_unusual
 
 
 def has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow]) -> bool:

@@ -76,11 +76,10 @@ def side_prefixes(books: Books, block: BlockContext, sender: bytes, trade_day: i
 
 
 def _require_not_sent_by(books: Books, block: BlockContext, operation: Instruct, sender: bytes) -> None:
-    subject = own_reference_subject(sender, operation.trade_day, operation.own_reference)
-    digest = operation.digest
-    firm = _compared_as(books, block, operation)
     for part in side_prefixes(books, block, sender, operation.trade_day, operation.own_reference):
         block.effort.is_unusual = True
+        subject = own_reference_subject(sender, operation.trade_day, operation.own_reference)
+        digest, firm = operation.digest, _compared_as(books, block, operation)
         for key, row in islice(books.rows(InstructionRow, part), 2):
             is_same = subject in side_subjects(row) and firm(row.counterparty) == firm(operation.counterparty)
             is_same &= len({row.reference, operation.reference} - {""}) < 2

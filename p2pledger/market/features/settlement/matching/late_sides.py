@@ -41,14 +41,14 @@ def first_missed(
 ) -> tuple[int, Change] | None:
     """Return the first reorganisation of these securities from a trade date on, with the end of its record date."""
     from_ms = max(after_ms, min(trade_day * DAY_MS, U64_MAX))
-    missed = (
-        (record_ms, change)
-        for asset in dict.fromkeys(assets)
-        if require_asset(books, asset).kind is AssetKind.SECURITY
-        for record_ms, change in timed_changes(books, asset, from_ms)
-        if trade_day <= change.terms.record_day and change.id not in done and not change.terms.is_ex_on(trade_day)
-    )
-    return min(missed, key=lambda each: each[0], default=None)
+    first = None
+    for asset in dict.fromkeys(assets):
+        is_security = require_asset(books, asset).kind is AssetKind.SECURITY
+        for record_ms, change in timed_changes(books, asset, from_ms) if is_security else ():
+            is_missed = trade_day <= change.terms.record_day and change.id not in done
+            if is_missed and not change.terms.is_ex_on(trade_day) and (first is None or record_ms < first[0]):
+                first = record_ms, change
+    return first
 
 
 def require_present_units(books: Books, assets: Iterable[bytes], trade_day: int) -> None:

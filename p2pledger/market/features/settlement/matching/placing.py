@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     SIDE,
     KeyedInstruction,
     TradeKey,
+    has_listings,
     list_side,
     list_side_by_terms,
     subject_of,
@@ -76,8 +77,8 @@ def place_instruction(
     """
     row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
     side = record_of(books, identifier, with_clients(books, identifier, row))
-    if is_new:
-        require_permitted_charges(books, block, row.by, side.legs, side.charges)
+    if is_new and (charges := side.charges):
+        require_permitted_charges(books, block, row.by, side.legs, charges)
     block.effort.is_unusual |= has_unusual_rows(books, side.row)
     key = subject_of(books, identifier, row) if row.is_side else None
     if key and waits_for_registration(books, block, side, key):
@@ -108,7 +109,9 @@ def with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow) 
 
 
 def is_being_rekeyed(books: Books, key: TradeKey) -> bool:
-    return any(any(books.rows(Rekeying, Rekeying.prefix(holder_of(books, firm)))) for firm in key.firms)
+    if not books.has_rows(Rekeying, Rekeying.prefix()):
+        return False
+    return any(books.has_rows(Rekeying, Rekeying.prefix(holder_of(books, firm))) for firm in key.firms)
 
 
 def waits_for_registration(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> bool:
@@ -206,7 +209,8 @@ def _take_counterpart(books: Books, block: BlockContext, side: TradeRecord, stat
         except Refused:
             reject(books, block, other.id, other.row, b"")
         else:
-            key = subject_of(books, other.id, other.row) if other.row.is_side else None
+            may_be_doubted = other.row.is_side and has_listings(books, other.row.trade_day)
+            key = subject_of(books, other.id, other.row) if may_be_doubted else None
             if key is None or not (trade := doubted_trade(books, block, other, key)):
                 return other
             _put_in_doubt(books, key, other, trade)

@@ -186,7 +186,8 @@ class Statement(TableRow):
             common = _common_charges(mine, theirs, most)
             return self._pays_all_but(common.keys()) and other._pays_all_but(common.values())
         if name == "amounts":
-            return len(mine) == len(theirs) and all(abs(one - two) <= most for one, two in zip(mine, theirs, strict=True))
+            amounts = zip(mine, theirs, strict=False)
+            return len(mine) == len(theirs) and all(abs(one - two) <= most for one, two in amounts)
         return name == "reference" and not (mine and theirs)
 
 

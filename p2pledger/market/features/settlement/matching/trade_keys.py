@@ -182,7 +182,7 @@ def listed(books: Books, key: TradeKey, *classes: int, only: bytes = b"") -> lis
 
 def has_listings(books: Books, trade_day: int) -> bool:
     """Return whether anything is listed for a trade date. If not, a search need not compute its ``TermsKey``."""
-    return any(books.rows(KeyedInstruction, KeyedInstruction.prefix(min(trade_day, LAST_DAY).to_bytes(4))))
+    return books.has_rows(KeyedInstruction, KeyedInstruction.prefix(min(trade_day, LAST_DAY).to_bytes(4)))
 
 
 def with_equal_terms(books: Books, terms: TermsKey, *classes: int) -> list[tuple[bytes, KeyedInstruction]]:
@@ -293,7 +293,7 @@ def unlist_by_terms(books: Books, terms: TermsKey, identifier: bytes, *classes: 
 def find_by_terms(
     books: Books, terms: TermsKey, identifier: bytes, classes: Sequence[int] = range(1, UNREPORTED + 1)
 ) -> tuple[bytes, KeyedInstruction] | None:
-    if not any(books.rows(KeyedInstruction, KeyedInstruction.prefix(terms.group))):
+    if not books.has_rows(KeyedInstruction, KeyedInstruction.prefix(terms.group)):
         return None
     for row_key in (terms.row_key(each, identifier) for each in classes):
         if (row := books.row(KeyedInstruction, row_key)) is not None:
