@@ -40,6 +40,12 @@ struct large_leaf {
     uint32_t value_size;
 };
 
+/* One allocation of a state's cache of instructions. */
+struct trade_chunk {
+    struct trade_chunk *previous;
+    uint64_t words[];
+};
+
 struct p2l_state {
     struct p2l_node *tops[P2L_TABLES];
     uint64_t counts[P2L_TABLES];
@@ -50,9 +56,20 @@ struct p2l_state {
     struct p2l_cache *cache; /* NULL if all rows stay in memory */
     int64_t dirtied_bytes;   /* the memory of the rows that it and its ancestors added, and of the pages that they changed */
     struct p2l_store store;
-    struct p2l_memo *memo;          /* NULL unless its writer has lent it one */
-    struct p2l_trade_cache *trades; /* NULL unless rows of instructions wait there (trade_cache.h) */
+    struct p2l_memo *memo;            /* NULL unless its writer has lent it one */
+    struct p2l_trade_cache *trades;   /* NULL unless rows of instructions wait there (trade_cache.h) */
+    struct trade_chunk *trade_chunks; /* all memory of that cache, the newest first */
 };
+
+static inline void trade_cache_free(struct p2l_state *state)
+{
+    while (state->trade_chunks != NULL) {
+        struct trade_chunk *chunk = state->trade_chunks;
+        state->trade_chunks = chunk->previous;
+        free(chunk);
+    }
+    state->trades = NULL;
+}
 
 static inline int is_leaf(const struct p2l_node *node)
 {

@@ -7,27 +7,31 @@
 
 enum { ENTRIES_MIN = 16, ENTRIES_MAX = 1 << 16, CHUNK_BYTES = 32 << 10 };
 
-struct chunk {
-    struct chunk *previous;
-    uint64_t words[];
-};
-
 struct p2l_trade_cache {
     uint64_t secret[P2L_SECRET_WORDS];
     struct p2l_cached_instruction **entries; /* in the order in which they were added */
     struct p2l_cached_instruction **slots;   /* twice the capacity */
     struct p2l_cached_instruction *recent;   /* Most calls are for the same instruction as the one before. */
     size_t count, capacity;
-    struct chunk *chunk;
-    uint8_t *unused;
+    uint8_t *unused; /* the rest of the newest chunk of rows */
     size_t unused_size;
 };
 
 /* Memory -------------------------------------------------------------------------------------------------------- */
 
+static void *add_chunk(struct p2l_state *state, size_t size)
+{
+    struct trade_chunk *chunk = p2l_allocate(sizeof *chunk + size);
+    if (chunk == NULL)
+        return NULL;
+    chunk->previous = state->trade_chunks;
+    state->trade_chunks = chunk;
+    return chunk->words;
+}
+
 static struct p2l_trade_cache *require_cache(struct p2l_state *state)
 {
-    if (state->trades == NULL && (state->trades = p2l_allocate(sizeof *state->trades)) != NULL) {
+    if (state->trades == NULL && (state->trades = add_chunk(state, sizeof *state->trades)) != NULL) {
         memset(state->trades, 0, sizeof *state->trades);
         p2l_random((uint8_t *)state->trades->secret, sizeof state->trades->secret);
     }
@@ -41,13 +45,9 @@ void *p2l_trade_cache_allocate(struct p2l_state *state, size_t size)
     P2L_ASSERT(size <= CHUNK_BYTES);
     if (cache == NULL)
         return NULL;
-    if (cache->chunk == NULL || size > cache->unused_size) {
-        struct chunk *chunk = p2l_allocate(sizeof *chunk + CHUNK_BYTES);
-        if (chunk == NULL)
+    if (cache->unused == NULL || size > cache->unused_size) {
+        if ((cache->unused = add_chunk(state, CHUNK_BYTES)) == NULL)
             return NULL;
-        chunk->previous = cache->chunk;
-        cache->chunk = chunk;
-        cache->unused = (uint8_t *)chunk->words;
         cache->unused_size = CHUNK_BYTES;
     }
     cache->unused += size;
@@ -84,21 +84,6 @@ int p2l_trade_cache_keep_member(struct p2l_state *state, struct p2l_member *memb
     return P2L_OK;
 }
 
-void p2l_trade_cache_free(struct p2l_state *state)
-{
-    struct p2l_trade_cache *cache = state->trades;
-    if (cache == NULL)
-        return;
-    while (cache->chunk != NULL) {
-        struct chunk *chunk = cache->chunk;
-        cache->chunk = chunk->previous;
-        free(chunk);
-    }
-    free(cache->entries);
-    free(cache);
-    state->trades = NULL;
-}
-
 /* Entries ------------------------------------------------------------------------------------------------------- */
 
 /* The slot that has this identifier, or would get it. */
@@ -130,12 +115,15 @@ struct p2l_cached_instruction *p2l_trade_cache_find(const struct p2l_state *stat
 }
 
 /* The slots stand after the entries, in the same allocation. */
-static int grow(struct p2l_trade_cache *cache)
+static int grow(struct p2l_state *state)
 {
+    struct p2l_trade_cache *cache = state->trades;
     const size_t capacity = cache->capacity > 0 ? 4 * cache->capacity : ENTRIES_MIN;
-    struct p2l_cached_instruction **entries = p2l_reallocate(cache->entries, 3 * capacity * sizeof *entries);
+    struct p2l_cached_instruction **entries = add_chunk(state, 3 * capacity * sizeof *entries);
     if (entries == NULL)
         return 0;
+    if (cache->count > 0)
+        memcpy(entries, cache->entries, cache->count * sizeof *entries);
     cache->entries = entries;
     cache->capacity = capacity;
     cache->slots = memset(entries + capacity, 0, 2 * capacity * sizeof *entries);
@@ -152,7 +140,7 @@ int p2l_trade_cache_add(struct p2l_state *state, const uint8_t id[32], struct p2
         return P2L_NO_MEMORY;
     if ((*cached = find_entry(cache, id)) != NULL || cache->count == ENTRIES_MAX)
         return P2L_OK;
-    if ((cache->count == cache->capacity && !grow(cache)) || (added = p2l_trade_cache_allocate(state, sizeof *added)) == NULL)
+    if ((cache->count == cache->capacity && !grow(state)) || (added = p2l_trade_cache_allocate(state, sizeof *added)) == NULL)
         return P2L_NO_MEMORY;
     memcpy(added->id, id, 32);
     added->residence = P2L_NOT_WRITTEN;
@@ -255,6 +243,6 @@ int p2l_trade_cache_write_back(struct p2l_state *state)
     for (size_t i = 0; status == P2L_OK && (cached = p2l_trade_cache_at(state, i)) != NULL; i++)
         if (cached->residence == P2L_IN_CACHE)
             status = p2l_cached_write_back(state, cached);
-    p2l_trade_cache_free(state);
+    trade_cache_free(state);
     return status;
 }

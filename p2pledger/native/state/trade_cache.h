@@ -51,6 +51,5 @@ int p2l_cached_write_back(struct p2l_state *state, struct p2l_cached_instruction
 
 /* Moves all rows into the tree, and frees the cache. */
 int p2l_trade_cache_write_back(struct p2l_state *state);
-void p2l_trade_cache_free(struct p2l_state *state);
 
 #endif

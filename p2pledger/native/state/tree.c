@@ -34,7 +34,6 @@
 #include "state/nodes.h"
 
 #include "generated/numbers.h"
-#include "state/trade_cache.h"
 
 /* Nodes --------------------------------------------------------------------------------------------------------- */
 
@@ -189,6 +188,7 @@ struct p2l_state *p2l_state_branch(const struct p2l_state *state)
     memset(&branch->store, 0, sizeof branch->store);
     branch->memo = NULL;
     branch->trades = NULL;
+    branch->trade_chunks = NULL;
     for (int table = 0; table < P2L_TABLES; table++)
         if (branch->tops[table] != NULL)
             node_retain(branch->tops[table]);
@@ -203,7 +203,7 @@ void p2l_state_free(struct p2l_state *state)
         if (state->tops[table] != NULL)
             p2l_node_release(&state->store, state->tops[table]);
     p2l_store_settle(&state->store, state->cache);
-    p2l_trade_cache_free(state);
+    trade_cache_free(state);
     free(state);
 }
 
