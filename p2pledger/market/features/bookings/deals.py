@@ -35,12 +35,13 @@ _OWN_TERMS: Final = ("contractRole", "contractID", "creatorID", "counterpartyID"
 
 @dataclass(frozen=True, slots=True)
 class Deal:
-    """A trade, repo or contract of two firms.
+    """A trade, repo or contract between two firms, in the form in which two bookings are compared.
 
-    The digest ``terms`` omits ``cash``, which may differ by the market's ``tolerance``, and a repo's ``start_day``.
-    For a repo, 0 in either stands for the value at its execution.
+    Two deals are equal if ``terms``, ``cash`` and ``start_day`` agree. The digest ``terms`` omits the other two,
+    because they need not be identical: a trade's cash may differ by the market's ``tolerance``. A repo may give 0 for
+    its cash or its start, which means the value at its execution.
 
-    ``trade`` and its ``statement`` have only the legs between the firms, which replace their accounts.
+    ``trade`` and its ``statement`` have only the legs between the two firms, and name firms instead of accounts.
     ``market_calendar`` is the calendar that a side of this trade has by default.
     """
 
@@ -56,7 +57,10 @@ class Deal:
 
     @property
     def subject(self) -> bytes:
-        """A digest of a trade's firms, securities, direction and trade date; of another deal's terms."""
+        """The digest by which similar deals are found.
+
+        For a trade it covers the firms, securities, direction and trade date. For a repo or contract it is ``terms``.
+        """
         return subject_of(self.statement) if self.statement else self.terms
 
     @property
@@ -77,7 +81,11 @@ def subject_of(statement: Statement) -> bytes:
 
 
 def deals_in(books: Books, operations: Sequence[Operation], rules_version: int) -> Iterator[Deal]:
-    """Yield the deals of a draft. A trade that the draft itself settles, such as a reversal, is none."""
+    """Yield the repos, contracts and trades for both sides that a draft's operations enter.
+
+    A trade counts only if the draft affirms it and leaves it to settle later. One that the draft itself settles, such
+    as a reversal, is not a deal.
+    """
     agreed = {each.instruction for each in operations if isinstance(each, Affirm)}
     agreed -= {each.instruction for each in operations if isinstance(each, Settle)}
     for each in operations:
@@ -91,7 +99,11 @@ def deals_in(books: Books, operations: Sequence[Operation], rules_version: int) 
 
 
 def first_legs(books: Books, identifier: bytes, row: InstructionRow) -> Sequence[LegRow]:
-    """Return an instruction's legs as they were agreed. Only one with a trade key keeps them beyond a settled part."""
+    """Return an instruction's legs as they were agreed.
+
+    A partial settlement reduces the legs, and only a trade key keeps the original ones. Without a key, the result is
+    then the remainder.
+    """
     return kept_legs(books, identifier, row) or agreed_legs(books, identifier, row) or legs_of(books, identifier)
 
 

@@ -59,7 +59,10 @@ class Rivals:
         return f"unmatched side {row.own_reference or row.reference or side.hex()[:16]}"
 
     def _booking(self, subject: bytes, deal: bytes, corrected: str | None = None) -> str:
-        """Return the name of another deal's booking, unless it has the reference ``corrected``; or ""."""
+        """Return the name of this firm's unpaired booking of another deal with the same subject, or "".
+
+        A booking with the reference ``corrected`` is skipped, because the firm is replacing that one.
+        """
         books = self._read.books
         if subject not in self._bookings:
             prefix = UnpairedBooking.prefix(subject_prefix(self._firm, subject))
@@ -101,7 +104,12 @@ class Rivals:
                 yield BookingWarning(deal.id, _signing_warning(rival) if rival else "", refusal, bool(unattributed))
 
     def _unattributed(self, deal: Deal, equals: dict[bytes, str]) -> list[str]:
-        """Return the names of the equal deals that are no firm's booking; none if this one was posted as separate."""
+        """Return the names of the deals among ``equals`` for which no unpaired booking says whose they are.
+
+        For example, Birch is about to sign Alder's draft, and an equal trade is on the ledger. If only Alder has booked
+        that trade, the draft is a second one of Alder's. If no booking says so, the trade may be Birch's own entry of
+        the same deal. The result is empty if the draft's poster has declared it separate.
+        """
         prefixes = (UnpairedBooking.prefix(subject_prefix(firm, deal.subject)) for firm in deal.firms)
         rows = (
             row for each in prefixes for _, row in islice(self._read.books.rows(UnpairedBooking, each), MAX_SCANNED)
@@ -116,7 +124,10 @@ class Rivals:
         return bool(books.row(RepoRow, RepoRow.key(deal.id)) or books.row(ContractRow, ContractRow.key(deal.id)))
 
     def _refusal(self, deal: Deal, other: bytes) -> str:
-        """Return why one of the firms could not post a deal. A file does not say which of them wrote it."""
+        """Return the rule that would stop either firm from posting this deal, or "".
+
+        Both firms are tried, because a draft file does not say which of them wrote it.
+        """
         try:
             require_new(self._read.books, self._read.block, deal, self._firm, other)
             require_new(self._read.books, self._read.block, deal, other, self._firm)

@@ -97,7 +97,11 @@ def _put(books: Books, identifier: bytes, row: UnpairedBooking | None) -> None:
 
 
 def is_in_force(books: Books, row: UnpairedBooking) -> bool:
-    """Return whether a booking's deal stands or can still be entered, and the other firm has no side on it."""
+    """Return whether an unpaired booking still waits for the other firm's booking.
+
+    It waits while its draft is open, and after the deal has been entered. It stops waiting if the trade is cancelled,
+    or if the other firm has linked a side to it.
+    """
     if row.draft:
         draft = books.row(DraftRow, DraftRow.key(row.draft))
         return draft is not None and draft.status is DraftStatus.OPEN
@@ -135,9 +139,10 @@ def _require_no_side(
 def _sides_with_reference(
     books: Books, block: BlockContext, trade: Instruct, sender: bytes, *, is_separate: bool
 ) -> Iterator[bytes]:
-    """Yield the identifiers that a sender's side of a trade may have.
+    """Yield the identifiers under which ``sender`` may have entered this trade as a side.
 
-    In another scope, such as a FIX session, the terms must be equal too: two systems may both count from 1.
+    The first follows from the trade's reference. The others have that reference in another scope, such as a FIX
+    session. Their terms must be equal too, because two systems of one firm may both count from 1.
     """
     text = trade.reference  # Letter case beyond ASCII depends on the version of Python.
     salt = own_reference_salt(text) if text.isascii() else message_salt(text.encode().upper().decode())

@@ -86,7 +86,10 @@ def _firms_prefix(*firms: bytes) -> bytes:
 
 
 def listed_equals(books: Books, block: BlockContext, deal: Deal, other: bytes) -> list[bytes]:
-    """Return the prefixes of the further trades with a deal's terms that only ``other`` may have booked."""
+    """Return the identifier prefixes of the listed trades that equal a deal, and that only ``other`` may have booked.
+
+    The deal itself is left out, and so is each trade that this firm has listed as its own booking.
+    """
     if deal.trade is None:
         return []
     firms = _firms_prefix(*deal.firms)

@@ -59,9 +59,10 @@ def add_charges(books: Books, block: BlockContext, identifier: bytes, charges: S
 def require_permitted_charges(
     books: Books, block: BlockContext, sender: bytes, legs: Sequence[LegRow], charges: Iterable[LegRow]
 ) -> None:
-    """Refuse the charges of an instruction that its sender may not instruct, counted as settlement counts its legs.
+    """Refuse an instruction whose sender lacks the permission to instruct the money of its charges.
 
-    As added charges they would meet no permission later, and as legs they could stop a trade that binds another firm.
+    As in settlement, the amount is the total of all legs in that money. The check cannot wait for settlement: added
+    charges are not checked there, and a refused leg would stop a trade that binds another firm.
     """
     for money in dict.fromkeys(charge.asset for charge in charges):
         total = sum(leg.amount for leg in legs if leg.asset == money)

@@ -37,7 +37,11 @@ _LEGS_PER_STEP: Final = 8
 def require_earlier_trades_covered(
     books: Books, block: BlockContext, operation: LockInstruction, locked: InstructionRow, taken: Mapping[bytes, int]
 ) -> None:
-    """After a lock has reserved units of these holdings, refuse if that leaves a silent deliverer short earlier."""
+    """Refuse a lock that has taken units which a deliverer needs for trades with an earlier settlement date.
+
+    For example, Alder has 1,000 bonds, and owes 600 tomorrow and 500 to Birch next week. Birch cannot lock its trade
+    alone. A deliverer that has signed the lock has agreed, and is not checked.
+    """
     agreeing = {signer_of(books, account) for account in (operation.by, *operation.agreed_by)}
     holdings = [each for each in taken if signer_of(books, each[16:]) not in agreeing]
     owed = _earlier_deliveries(books, block, holdings, locked.effective_day)

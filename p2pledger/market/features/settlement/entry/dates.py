@@ -31,7 +31,10 @@ def may_be_late(block: BlockContext, operation: Instruct) -> bool:
 
 
 def require_timely(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
-    """Refuse a late instruction, unless it has matched. Its counterpart then shows that the trade is still open."""
+    """Refuse an instruction from before the duplicate window or a reorganisation, where it cannot be checked.
+
+    An instruction that has just matched is usually exempt: its waiting counterpart shows that the trade is still open.
+    """
     if not may_be_late(block, operation):
         return
     _require_no_forgotten_trade(books, block, identifier, operation)

@@ -58,9 +58,10 @@ def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[byt
 def pass_holds(
     books: Books, block: BlockContext, side: bytes, sender: bytes, trade: bytes, *, is_conflicting: bool = False
 ) -> None:
-    """Put the holds of a side's firm on its trade, unless that has settled. Refuse if they cannot stop it.
+    """Copy the holds that a firm has put on its side to the side's trade, unless that has settled.
 
-    A conflicting side may mean another trade, so it can take back the holds that only it has caused.
+    Refuse if the trade can no longer be held. A side that conflicts with the trade may really mean another one. A hold
+    that only such a side has caused is therefore marked, so that ``take_back_holds`` can release it.
     """
     for holder in holders_of_firm(books, side, sender):
         row = require_instruction(books, trade)

@@ -150,7 +150,10 @@ class InstructRule:
 
 
 def _with_implied_counterparty(books: Books, block: BlockContext, operation: Instruct) -> Instruct:
-    """Give a booking without a counterparty the one other firm that delivers in it, and so must agree anyway."""
+    """Fill in the counterparty of a side that names none, if exactly one other firm delivers in its legs.
+
+    That firm would have to agree in any case.
+    """
     if operation.counterparty or not operation.own_reference or operation.origin is not Origin.PARTY:
         return operation
     block.effort.is_unusual = True
@@ -297,9 +300,10 @@ class AffirmRule:
 def _answers_doubt(
     books: Books, block: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow, said: AffirmationRow
 ) -> bool:
-    """Place a report in doubt, or the sender's own side without a place, as a separate trade. Return whether it is one.
+    """Treat an affirmation as the answer that an instruction in doubt is a separate trade. Return whether it was.
 
-    For a side, this is the answer of programs that cannot state a place of trade.
+    The instruction is a venue's report, or the sender's own side without a place of trade. Such a side becomes over the
+    counter. This lets programs that cannot state a place of trade end the doubt.
     """
     block.effort.is_unusual |= row.is_unmatched and operation.separate and said.affirmed
     is_own_side = row.is_side and operation.account == row.by and operation.separate and not (row.venue or row.otc)
@@ -467,12 +471,11 @@ class SetHoldRule:
 class CancelRule:
     """Cancels or rejects an instruction, or agrees to its cancellation.
 
-    who may     before matching, the sender alone; afterwards both parties together, or all participants if no
-                counterparty is named or a venue sent it. From rules version 4 on, the sides of a venue's failing trade
-                do not need the venue. From version 7 on, a participant that has not affirmed rejects it alone, unless
-                its own party has sent or matched it. From version 8 on, so does either party of a matched trade while
-                a deliverer outside its firm has not affirmed. From version 9 on, an account that only pays or receives
-                a charge is not needed
+    who may     before matching, the sender alone. Afterwards both parties together, or all participants if no
+                counterparty is named or a venue sent it. An account that only pays or receives a charge is not needed
+                (from rules version 9), nor is the venue of a failing trade (from 4). A participant that has not
+                affirmed may reject it alone, unless its own party has sent or matched it (from 7). Either party may
+                cancel a matched trade alone while a deliverer outside its firm has not affirmed (from 8)
     signed by   by
     needs       an instruction that is not locked
     changes     the participant's request is recorded; the last required one cancels the instruction
@@ -529,7 +532,11 @@ class CancelRule:
 
 
 def _may_reject(books: Books, block: BlockContext, row: InstructionRow, account: bytes) -> bool:
-    """Return whether an account that has not affirmed may reject. No party escapes a match by another account."""
+    """Return whether an account that has not affirmed an instruction may reject it alone.
+
+    It may not if its own firm has sent or matched the instruction. Otherwise a firm could escape a matched trade by
+    rejecting it through a second account.
+    """
     if not block.has(Gate.INSTRUCTIONS_CAN_BE_REJECTED):
         return False
     has_matched = row.matched is Matched.MATCHED and row.origin is Origin.PARTY and row.counterparty
@@ -538,7 +545,11 @@ def _may_reject(books: Books, block: BlockContext, row: InstructionRow, account:
 
 
 def _may_withdraw(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> bool:
-    """Return whether a party's matched trade does not bind the others yet, and so does not bind the party either."""
+    """Return whether one party may cancel a matched trade alone.
+
+    It may while a participant outside its firm has not affirmed. That participant could still refuse, so the trade does
+    not bind this party either.
+    """
     if not block.has(Gate.FIRMS_MATCH) or not row.is_bilateral or row.matched is Matched.UNMATCHED:
         return False
     if row.affirmed == row.participants:

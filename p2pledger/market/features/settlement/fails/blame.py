@@ -83,9 +83,10 @@ class CoverCheck(PartRow):
 
 
 def checked_holdings(books: Books, block: BlockContext, legs: Sequence[LegRow], short: LegRow) -> list[bytes]:
-    """Return the holdings to check at the cut-off, in order, after an attempt has found this leg short.
+    """Return the holdings to check at the cut-off, after an attempt has found the leg ``short`` unfunded.
 
-    The list includes the leg's own holding only if it includes all.
+    These are the holdings whose shortfall would take the blame first: securities come before money. If customers or
+    creditors have claims on the short holding, the list has all of the trade's holdings, including that one.
     """
     lacking = short.asset + short.giver
     is_claimed = available_units(books, block, lacking) < free_units(books, lacking)

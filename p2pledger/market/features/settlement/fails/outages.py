@@ -227,7 +227,10 @@ def watch_earlier_markets(books: Books, block: BlockContext) -> None:
 
 
 def has_unwatched_rules(books: Books) -> bool:
-    """Return whether the rules for fails are from before version 8. The upgrade changes the first ones in any case."""
+    """Return whether the rules for fails were written before version 8, and so lack a daily watch.
+
+    Only the first market's rules are read, since the upgrade changes those in any case.
+    """
     return any(not row.watched_from_ms for _, row in islice(books.rows(FailRulesRow), 1))
 
 
@@ -258,7 +261,10 @@ def watch_changed_calendar(books: Books, block: BlockContext, before: CalendarRo
 
 
 def without_routine_watches(tasks: Sequence[DueItem]) -> list[DueItem]:
-    """Return the next tasks without the watches, unless they include a fail's. This serves clocks that skip time."""
+    """Drop the checks for an outage from a list of upcoming tasks, unless the list has a failing trade's task.
+
+    A test clock jumps from one task to the next. It need not stop for checks that can affect no trade.
+    """
     has_fail = any(each.kind in (DueKind.RECYCLE, DueKind.ASSESS_PENALTIES) for each in tasks)
     return [each for each in tasks if has_fail or each.kind is not DueKind.WATCH_CUT_OFF]
 

@@ -130,10 +130,10 @@ def note_obstacle(
 def _sides_of_outsiders(
     books: Books, block: BlockContext, identifier: bytes, legs: Sequence[LegRow], at_fault: Sequence[bytes]
 ) -> Iterator[tuple[bytes, list[bytes]]]:
-    """Yield each account at fault that neither gives anything nor receives securities, and in whose place it pays.
+    """Yield each account that is at fault without being a side, with the sides in whose place it pays.
 
-    A block account pays as the side that it has allocated. Any other, such as a venue or a payee, pays as the
-    deliverers.
+    A venue that holds a trade is an example: it delivers nothing and receives no securities, so no leg would fine it.
+    It pays as the deliverers would. A block account pays as the account to which it has allocated.
     """
     party_of, principal = opposing_parties(books, block, legs), principal_legs(legs)
     deliveries = [leg for leg in principal if require_asset(books, leg.asset).kind is not AssetKind.MONEY]

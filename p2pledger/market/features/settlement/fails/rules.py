@@ -325,7 +325,11 @@ def _note_allocators(
     legs: Sequence[LegRow],
     swap: Mapping[bytes, bytes],
 ) -> None:
-    """Note whose place the block account had, and those of earlier blocks, if it is no longer a side's party."""
+    """Record which account has taken the block account's place in an allocation to another party.
+
+    The block account can still hold the allocation, and then pays the penalty as that account would. If the block was
+    itself an allocation, its records are copied too.
+    """
     for key, earlier in list(books.rows(Allocator, Allocator.prefix(block_trade))):
         books.put(Allocator, Allocator.key(piece, key[33:65]), Allocator(swap.get(earlier.heir, earlier.heir)))
     party_of = opposing_parties(books, block, legs)

@@ -102,7 +102,11 @@ def _require_affirmable(
 
 
 def booked_trade(books: Books, key: TradeKey, account: bytes, sides: Iterable[bytes]) -> bytes:
-    """Return a trade of these sides that has retired, that a venue entered, or that an account's firm has booked."""
+    """Return the first trade of these sides that an affirmation by ``account`` could repeat; empty if there is none.
+
+    That is a live trade which a venue entered or which the account's firm has booked. A side that has retired counts
+    too, because its trade can no longer be compared.
+    """
     for side in sides:
         if books.row(InstructionRow, side) is None:
             return side

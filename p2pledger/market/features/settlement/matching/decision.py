@@ -135,7 +135,11 @@ def _compare_with_trades(
 
 
 def _may_be_its_place(books: Books, side: TradeRecord, trade: TradeRecord, key: TradeKey) -> bool:
-    """Return whether a trade can be at a side's venue. With an equal reference, the firms' own trade can."""
+    """Return whether a side's place of trade allows it to belong to this trade.
+
+    A side that names no venue fits any trade. One that names a venue fits that venue's trades. It also fits a trade
+    without a place if it has a common reference.
+    """
     if not (venue := trade.row.place_of_trade):
         return not side.row.venue or bool(key.reference)
     return not side.row.venue or firm_of(books, side.row.venue) == firm_of(books, venue)
@@ -182,7 +186,10 @@ def decide_report(
 
 
 def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
-    """Return the trade that a report in doubt may repeat, unless that was cancelled or has got its own report."""
+    """Return the firms' own trade that keeps a venue's report in doubt; empty if there is none.
+
+    The doubt ends when that trade is cancelled, or gets a report of its own.
+    """
     trade = load_trade(books, report.row.conflict) if report.row.conflict else None
     has_ended = trade is not None and (trade.row.place_of_trade or not is_live(books, trade.id, trade.row))
     return TradeId(b"" if has_ended else report.row.conflict)

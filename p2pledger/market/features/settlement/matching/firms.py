@@ -103,9 +103,10 @@ def require_same_membership(books: Books, calendar: str, named: bytes, chosen: b
 
 
 def require_same_limit(books: Books, named: bytes, leg: LegRow) -> None:
-    """Refuse a deliverer that escapes a counterparty limit on the one account that the other firm named.
+    """Refuse a match whose chosen deliverer would escape a counterparty limit.
 
-    A limit on the firm covers whichever account it chooses.
+    For example, Birch limits its exposure to one account of Alder, and names that account. Alder's side may not deliver
+    from another account that the limit does not cover. A limit on the whole firm covers every choice.
     """
 
     def is_limited(deliverer: bytes) -> bool:
@@ -120,10 +121,10 @@ def require_same_limit(books: Books, named: bytes, leg: LegRow) -> None:
 def restate(
     books: Books, identifier: bytes, row: InstructionRow, counterparty: bytes, legs: Sequence[LegRow]
 ) -> InstructionRow:
-    """Write an instruction with its trade's accounts, and return its row.
+    """Rewrite an instruction with the accounts that its trade uses, and return its row.
 
-    An account that no longer takes part leaves its hold to the counterparty. Outside the sender's firm, an affirmation
-    stands only if the legs do.
+    If an account drops out, its hold passes to the counterparty. If the legs change, accounts outside the sender's firm
+    must affirm again.
     """
     write_legs(books, identifier, row, legs)
     digest = require_instruction(books, identifier).legs_digest

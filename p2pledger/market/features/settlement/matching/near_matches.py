@@ -71,7 +71,11 @@ def differing_fields(one: Statement, other: Statement) -> list[str]:
 
 
 def distance(one: Statement, other: Statement) -> int | None:
-    """Return how unlike two sides are, the likeliest pair having the least value; None if they are no near match."""
+    """Return how much two sides differ, or None if they differ too much to be the same trade.
+
+    The lower the value, the likelier they are one trade. It is 0 for the same common reference, securities and trade
+    date.
+    """
     differing = set(differing_fields(one, other))
     if one.reference and one.reference == other.reference and one.quantities and one.securities == other.securities:
         if one.trade_day == other.trade_day:
@@ -93,10 +97,11 @@ def _have_same_price(one: Statement, other: Statement) -> bool:
 
 
 def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, InstructionRow | None]:
-    """Return the latest of the counterparty's instructions that the sender has affirmed, unless they are cancelled.
+    """Return the counterparty's latest instructions that this side's sender has affirmed, by identifier.
 
-    The row is None for a retired one, and for a cancelled one that has settled in part or stands for those which no
-    longer fit the list.
+    The side may repeat one of them. Cancelled ones are left out, unless a part has settled. The row is None where the
+    terms cannot be compared: for such a cancelled one, and for a retired one. If the list is full and all of it is
+    cancelled, one entry without a row stands for the older ones that did not fit.
     """
     record = books.row(AffirmedSides, AffirmedSides.key(rival_group(statement, reverse=True)))
     listed, rivals = record.instructions if record else b"", dict[bytes, InstructionRow | None]()

@@ -71,9 +71,10 @@ _OBSTACLES: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED, Reason.BAD_NETTING)
 def place_instruction(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b"", *, is_new: bool = True
 ) -> None:
-    """Place a complete bilateral instruction that no index lists. ``last`` is as in ``pair``.
+    """Link, match or list a complete bilateral instruction that is in no index yet. ``last`` is as in ``pair``.
 
-    One that was on the ledger already is never refused for its link: it conflicts instead.
+    If its link to a trade is refused, a new instruction is refused too. One that was on the ledger already stays, as a
+    conflict.
     """
     row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
     side = record_of(books, identifier, with_clients(books, identifier, row))

@@ -162,7 +162,10 @@ def key_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | N
 
 
 def subject_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | None:
-    """Return a trade key whose reference may be empty. There is one only if a venue or one of the two firms sent it."""
+    """Return an instruction's trade key, even if it has no common reference.
+
+    Return None unless it is a small delivery of one security between two firms, sent by one of them or by a venue.
+    """
     if row.leg_count > LEGS_IN_BASE_COST:
         return None
     legs = agreed_legs(books, identifier, row) or legs_of(books, identifier)

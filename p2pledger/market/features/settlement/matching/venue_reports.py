@@ -157,7 +157,10 @@ def _has_history(books: Books, key: TradeKey, trade: TradeRecord) -> bool:
 
 
 def _detach(books: Books, half: bytes) -> TradeRecord:
-    """Make one half of a pair without holds an unmatched side again. The second half may still have former holds."""
+    """Turn one half of a matched pair back into an unmatched side, and return its record.
+
+    The pair must have no holds. The second half may still carry holds from before the match, so these are cleared.
+    """
     for account, said in list(participants_of(books, half)):
         books.put(AffirmationRow, affirmation_key(half, account), replace(said, held=False))
     for index, leg in enumerate(legs_of(books, half)):  # Retention deletes the second half's copy.
@@ -212,7 +215,10 @@ def _reject(books: Books, block: BlockContext, report: TradeRecord, rule: str) -
 
 
 def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
-    """Let a report wait in doubt. The firms' trade stays in the state meanwhile, and holds back no equal report."""
+    """Let a report wait in doubt, because it may repeat the firms' own ``trade``.
+
+    That trade does not retire meanwhile. It holds back only this report, so a second equal report is a new trade.
+    """
     block.effort.is_unusual = True
     if books.row(InstructionRow, trade):
         listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))

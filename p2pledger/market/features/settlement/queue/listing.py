@@ -108,7 +108,10 @@ def next_review_ms(books: Books, calendar: CalendarRow, row: InstructionRow, tim
 
 
 def missed_start_ms(books: Books, block: BlockContext, row: InstructionRow, queued: QueuedTrade) -> int | None:
-    """Return when today's queue starts, if a calendar change has left a gross fail without an attempt in its hours."""
+    """Return when today's queue starts, if a failing gross trade would otherwise miss the whole day; else None.
+
+    That happens when a change of the calendar moves the day's hours away from the trade's scheduled attempts.
+    """
     calendar = require_calendar(books, row.calendar)
     if row.due_kind != DueKind.RECYCLE or is_netted(books, row.calendar):
         return None

@@ -75,7 +75,10 @@ def _wait_for_whole_rest(books: Books, block: BlockContext, identifier: bytes, r
 def overtaken_pauses(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, queued: QueuedTrade
 ) -> dict[bytes, int]:
-    """Return the holdings that this task's trade has left short for paused trades ahead, and when they resume."""
+    """Return the holdings in which this task has taken units that a paused, better-ranked trade needs.
+
+    Each holding is mapped to the time at which its last such pause ends.
+    """
     ends = ((each, _pause_ahead_ms(books, block, each, identifier, row, queued)) for each in debited_holdings(books))
     return {holding: end_ms for holding, end_ms in ends if end_ms and is_short_for_stopped(books, block, holding)}
 

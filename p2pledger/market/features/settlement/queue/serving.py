@@ -60,7 +60,10 @@ MAX_COMPARED: Final = 8
 
 
 class Search(NamedTuple):
-    """The result of a search for a head. Without a head, the queue has a cursor unless the search is complete."""
+    """The result of a search for a holding's *head*: its best-ranked trade that the free units cover.
+
+    If ``head`` is None and the queue has a cursor, the search is unfinished and continues there.
+    """
 
     holding: bytes
     queue: HoldingQueue
@@ -105,10 +108,14 @@ def find_head(books: Books, block: BlockContext, holding: bytes) -> Search:
 def gives_way(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, debits: Mapping[bytes, int]
 ) -> bool:
-    """If better-ranked trades need the units of one of these debits, list a queued trade behind them and return True.
+    """Make a queued trade wait if better-ranked trades need units that it would take. Return whether it waits.
 
-    It then waits in that holding alone, and others may pass it elsewhere. So it never gives way if all are covered.
-    Giving way comes to an end whatever the ranks: a trade joins a holding only behind its head, so no head gets better.
+    For example, Birch's cash arrives, so its purchase from Alder is tried. Alder has just enough bonds for an older
+    sale. The purchase then waits behind that sale, in the queue of Alder's bonds. It leaves the queue of Birch's cash,
+    where other trades may pass it. So a trade never gives way if there are enough units for all.
+
+    Trades cannot give way to each other for ever. A trade joins a holding only behind that holding's head, so giving
+    way never displaces a head.
     """
     queued = queued_trade(books, identifier) or QueuedTrade()
     for holding in debits:
@@ -130,7 +137,10 @@ def _displaces(
     holding: bytes,
     ahead: Sequence[WaitByRank],
 ) -> bool:
-    """Return whether a trade's debits may take units that are due to the entries ahead of it, from the head on."""
+    """Return whether a trade may take units that the trades ``ahead`` of it in a holding need.
+
+    ``ahead`` begins with the holding's head. If there are too many trades or legs to compare, the answer is yes.
+    """
     free, needed, now_ms = free_units(books, holding), debits[holding], block.as_of_ms
     covered = (x for x in ahead[1:] if x.needed <= free and earliest_attempt_ms(books, x, now_ms) <= now_ms)
     for rival in (ahead[0], *covered):
@@ -188,9 +198,11 @@ def _due_together(books: Books, due_ms: int) -> list[bytes]:
 
 
 def _choose(books: Books, searches: Sequence[Search]) -> Search:
-    """Return the search with the oldest head, preferring heads that wait behind no other head.
+    """Choose which of several holdings is served first, and return its search.
 
-    If ranks contradict each other, those in the holdings that cannot cover all their heads count first.
+    The oldest head goes first, unless another of the heads outranks it in a holding from which both deliver. Priorities
+    can leave every head outranked somewhere. A head that is outranked only where there are enough units for all then
+    goes before the others.
     """
     heads = {each.holding: each.head for each in searches if each.head is not None}
     trades = {head.instruction: queued_trade(books, head.instruction) or QueuedTrade() for head in heads.values()}

@@ -35,9 +35,11 @@ RECHECK_MS: Final = 60_000
 
 
 def recheck_before_ms(books: Books, block: BlockContext, identifier: bytes) -> int:
-    """Return the time from which a stopped trade must have been tried, before this trade may take its units.
+    """Return a time. Stopped trades that were last tried before it get another attempt before this trade takes units.
 
-    A trade that has given way keeps its time. Otherwise continual changes could hold it up for ever.
+    A rule that stopped an older trade may have changed since. The time is therefore that of the last change of the
+    rules, or the start of this minute if that is later. A trade that has given way keeps its first answer, because
+    continual changes could otherwise hold it up for ever.
     """
     if (queued := queued_trade(books, identifier)) is not None and queued.recheck_ms:
         return queued.recheck_ms
@@ -47,7 +49,10 @@ def recheck_before_ms(books: Books, block: BlockContext, identifier: bytes) -> i
 
 
 def overtaken_holdings(books: Books, block: BlockContext, before_ms: int) -> list[bytes]:
-    """Return the holdings that this task has left short for stopped trades, of which one is due for a new attempt."""
+    """Return the holdings in which this task may have taken the units of a trade that a rule had stopped.
+
+    Such a holding no longer covers its stopped trades, and one of them was last tried before ``before_ms``.
+    """
     untried = (holding for holding in debited_holdings(books) if _untried(books, holding, before_ms, 1))
     return [holding for holding in untried if is_short_for_stopped(books, block, holding)][:MAX_HOLDINGS]
 

@@ -67,7 +67,10 @@ def without_turn(books: Books, queue: HoldingQueue) -> HoldingQueue:
 
 
 def schedule_turn(books: Books, holding: bytes, queue: HoldingQueue, ready_ms: int, from_ms: int = 0) -> None:
-    """Write a queue with its firm's first free turn from ``ready_ms`` and ``from_ms`` on."""
+    """Schedule a holding's queue to be served, no earlier than ``ready_ms`` and ``from_ms``, and write it.
+
+    Only a few holdings of one firm are served in each time slot, so it takes the firm's first slot with room.
+    """
     firm = _firm_prefix(books, holding)
     paced_ms = free_slot_ms(books, max(ready_ms, from_ms), DueKind.SERVE_QUEUE, firm, FIRM_TURNS, TURN_MS)
     due_ms = before_cut_off_ms(require_calendar(books, queue.calendar), ready_ms, paced_ms)

@@ -138,7 +138,10 @@ def requeue_page(books: Books, block: BlockContext, reference: bytes) -> int:
 
 
 def as_of_pass(books: Books, block: BlockContext, market: str, under_way: Pass) -> BlockContext:
-    """Return the context in which a pass visits a trade: as of its market's cut-off, if the pass completes that."""
+    """Return the block context in which a pass visits a trade of this market.
+
+    A pass that was still pending at the market's cut-off is completed as of that cut-off. Any other uses ``block``.
+    """
     calendar, cut_off_ms = require_calendar(books, market), under_way.cut_off_ms
     if not cut_off_ms or cut_off_ms != calendar.cut_off_ms(calendar.day_of(cut_off_ms)):
         return block

@@ -151,7 +151,10 @@ def _find_booking(read: Reading, target: _Instruction, own: Set[bytes], referenc
 
 
 def _require_no_plain_booking(read: Reading, target: _Instruction, own: Set[bytes], reference: str) -> None:
-    """Refuse a booking that was entered with its reference as the common one, as an import of both sides does."""
+    """Refuse an own reference that the firm has already used as the common reference of an instruction.
+
+    An import of both sides enters bookings in that way. Affirming under the same reference would book it again.
+    """
     books = read.books
     firms = {holder_of(books, end) for leg in legs_of(books, target.id) for end in (leg.giver, leg.taker)}
     for key, row in read.indexed(REFERENCES, spelling_subjects(reference)):

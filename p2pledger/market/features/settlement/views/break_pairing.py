@@ -119,7 +119,11 @@ def _pair(
 def _split_chance_pairs(
     pairs: dict[bytes, Side], sides: dict[bytes, Statement], ranked: Sequence[tuple[int, bytes, bytes]]
 ) -> None:
-    """Split each pair whose sides both have an unpaired candidate that is as near. Such a pair hides two breaks."""
+    """Undo pairings that may be coincidences.
+
+    Suppose that Alder's side A1 is paired with Birch's B1. If the unpaired B2 is as near to A1, and the unpaired A2 is
+    as near to B1, there are probably two breaks. The pairs then become A1 with B2, and A2 with B1.
+    """
     candidates: dict[bytes, list[tuple[int, bytes]]] = {}
     for apart, one, other in ranked:
         candidates.setdefault(one, []).append((apart, other))

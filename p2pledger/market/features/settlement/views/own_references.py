@@ -57,7 +57,11 @@ def spelling_subjects(reference: str) -> set[bytes]:
 
 
 def has_retired_side(books: Books, firm: bytes, reference: str) -> bool:
-    """Return whether a firm's matched side has retired whose identifier did not follow from its own reference."""
+    """Return whether a firm has used this own reference for a matched side that has since retired.
+
+    This finds the sides whose identifier does not follow from the reference, such as those of a FIX session. They leave
+    a mark under the reference when they retire. Use ``derived_identifiers`` for all other sides.
+    """
     return any(is_retired(books, own_reference_subject(firm, 0, each)) for each in _spellings(reference))
 
 
