@@ -1,5 +1,5 @@
 /* Which simple transactions bear a surcharge, as in market/execution/surcharges.py. The core must leave each of them to Python,
- * which counts them. Instructions and trading orders do that themselves in their unusual cases (Effort in market/rule.py). */
+ * which counts them. Instructions and trading orders do that themselves in their unusual cases (WorkMeter in market/rule.py). */
 
 #ifndef P2L_SURCHARGES_H
 #define P2L_SURCHARGES_H

@@ -54,8 +54,25 @@ RISKS: Final = {
     Gate.PRICES_KEEP_THEIR_DATE: "A bid from before an ex-date can pay the full price and lose the dividend.",
     Gate.CLAIMS_FOLLOW_OWNERS: "An allocation or a buy-back around an ex-date can give the wrong side the dividend.",
     Gate.SETTLEMENT_QUEUE: "A newer trade can take the units that an older fail is waiting for.",
+    Gate.PLACE_OF_TRADE: "A venue's trade or an allocation can settle twice if both firms also instruct it.",
+    Gate.MARGIN_CALLS: "A debtor can default although it met its margin call, or end a call by paying a part.",
+    Gate.CLOSE_OUT_VALUES: "A close-out omits income and penalties, and one unpriced unit of collateral blocks it.",
+    Gate.FAILING_MEMBER_IS_SURETY: "A performing member can lose its guarantee because of its own cap.",
+    Gate.BONUS_EX_DATE: "A buyer at the ex price of a bonus issue gets the bonus units too.",
+    Gate.LABELLED_CHARGES: "A fee can make a funded trade fail, take it out of netting, or prevent its cancellation.",
+    Gate.RECORDED_OBSTACLES: "A funded trade can miss its day, and the wrong side can pay the penalty.",
+    Gate.LOCKS_RESPECT_DATES: "A counterparty's early lock can take the units that a firm needs for today's trades.",
 }
 """For each version gate, the risk to a network whose rules version lacks it: by version, the gravest first."""
+
+RISKS_OF_ONE_VERSION: Final = {
+    8: (
+        "Transfers for different customers can match, so that one customer's units reach another.",
+        "A venue's fees and taxes are never paid if both firms match its trade before it reports.",
+        "A firm that instructed in time can pay the penalty for late matching.",
+    ),
+}
+"""The risks that a version has brought and the next one removes. They are listed before those of ``RISKS``."""
 
 
 def rules_check(directory: Path | None) -> dict[str, Any] | None:
@@ -73,7 +90,8 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
     if first < NEWEST_RULES:
         version, found, activated = trio.run(_in_force, directory, first)
     missing = [gate.description for gate in Gate if not gate.applies(version)]
-    risks = [risk for gate, risk in RISKS.items() if not gate.applies(version)]
+    risks = [*RISKS_OF_ONE_VERSION.get(version, ())]
+    risks += [risk for gate, risk in RISKS.items() if not gate.applies(version)]
     advice = ""
     if missing:
         how = (
@@ -90,6 +108,11 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
                 *(f"    - {risk}" for risk in risks),
                 f"    Version {NEWEST_RULES} removes these risks." + " It also corrects or adds:" * bool(others),
                 *(f"    - {gate.description}" for gate in others),
+                *(
+                    f"    Do not stay on version {later}, which has risks of its own. {own[0]}"
+                    for later, own in RISKS_OF_ONE_VERSION.items()
+                    if later > version
+                ),
                 "    Install this release on every node before the activated version begins."
                 if activated
                 else f"    To upgrade, install this release on every node, then {how}.",
