@@ -305,7 +305,8 @@ def command_faults(path: str, before: Description | list[str], now: Description)
         elif told:
             yield from item_faults(f"{path} {name}", told, now["options"][name])
     for name, told in now["options"].items():
-        if told["required"] and name not in before["options"]:
+        spellings = [each for each, other in now["options"].items() if other is told]  # They share one description.
+        if told["required"] and before["options"].keys().isdisjoint(spellings):
             yield f"{path} wants {name}, which nobody gave"
     arguments = before.get("arguments", now["arguments"])
     for place, told in enumerate(arguments):

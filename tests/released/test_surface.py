@@ -161,6 +161,7 @@ def described_command(parameters: str) -> Any:
         ("node: str = ''", "node: bool = False", "--node: alone was False and is True"),
         ("node: str = ''", "node: str = 'CCDC'", "--node: default was '' and is 'CCDC'"),
         ("node: str = ''", "node: str = '', name: str = typer.Option()", "show wants --name"),
+        ("a: str = typer.Option()", "a: str = typer.Option(), b: str = typer.Option()", "show wants --b"),
         ("height: int", "", "show takes only 0 arguments"),
         ("", "height: int", "show wants more than 0 arguments"),
     ],
@@ -168,6 +169,12 @@ def described_command(parameters: str) -> Any:
 def test_a_breach_of_a_command_is_seen(before: str, now: str, fault: str) -> None:
     assert fault in "\n".join(surface.command_faults("show", described_command(before), described_command(now)))
     assert not list(surface.command_faults("show", described_command(before), described_command(before)))
+
+
+def test_a_further_spelling_of_a_required_option_is_no_breach() -> None:
+    before = described_command("until_ms: str = typer.Option()")
+    now = described_command("until_ms: str = typer.Option(..., '--until', '--until-ms')")
+    assert (list(surface.command_faults("show", before, now)), "--until" in now["options"]) == ([], True)
 
 
 @pytest.mark.slow
