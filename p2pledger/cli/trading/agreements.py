@@ -60,10 +60,10 @@ def agree(
     other: Annotated[str, typer.Option("--with", metavar="NAME", help="The counterparty.")],
     publishers: PublishersOption = None,
     greatest_age: GreatestAgeOption = 5,
-    write_text: WriteTextOption = None,
-    document: DocumentOption = None,
     *,
     sending: Sending,
+    write_text: WriteTextOption = None,
+    document: DocumentOption = None,
 ) -> None:
     """Enter into a contract between two members, with the terms in a file. The ledger then makes its payments.
 

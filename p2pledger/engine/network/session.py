@@ -62,14 +62,14 @@ class PeerSession:
     """The round trip in milliseconds and the lag in blocks, at the last answer to ``release``."""
     distance_ms: int | None = None
     """The round trip of the line itself, without the other end's delays (``routes.py``)."""
-    quorum_distance_ms: int = 0
-    """The other end's round trip to its nearest quorum, as it reports it; 0 if that is near or unknown."""
-    sent_quorum_distance_ms: int = 0
     recheck_sent_ms: int | None = None
     rechecks_ms: tuple[int, ...] = ()
     """The last round trips that were measured because the other end is a slow leader."""
     guest: bytes = b""
     """The party of a guest (``admission.py``); empty for members and nodes."""
+    quorum_distance_ms: int = 0
+    """The other end's round trip to its nearest quorum, as it reports it; 0 if that is near or unknown."""
+    sent_quorum_distance_ms: int = 0
     key: bytes = field(init=False)
     is_client: bool = field(init=False)
 

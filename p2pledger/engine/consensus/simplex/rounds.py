@@ -41,18 +41,18 @@ class Round:
     """Whether the proposal may be voted for; None while unknown."""
     build_asked: bytes | None = None
     """The id of the parent on which the node was asked to build a block; None if no request is pending."""
-    is_build_early: bool = False
-    """Whether the node was asked for this view's block in the view before."""
     build_declined_ms: int | None = None
     """When the node last said that there was nothing to build."""
     nullify_asked: bool = False
     """Whether the key was asked for a nullify vote. An external signer may have signed one and failed to deliver it."""
-    is_withdrawn: bool = False
-    """Whether the leader has voted to nullify the view: in advance, or while its proposal lacked a notarised parent."""
     proposed_ms: int = 0
     """When ``proposal`` arrived."""
     batch_delay_ms: int = 0
     """The longest wait for a batch that was requested from the leader."""
+    is_build_early: bool = False
+    """Whether the node was asked for this view's block in the view before."""
+    is_withdrawn: bool = False
+    """Whether the leader has voted to nullify the view: in advance, or while its proposal lacked a notarised parent."""
 
 
 class Rounds:
