@@ -161,7 +161,7 @@ def require_account(books: Books, account: bytes) -> Account:
 
 def require_asset(books: Books, asset: bytes) -> Asset:
     """Return the asset, or refuse with ``unknown_asset``. The guards check its flags."""
-    row = books.asset(asset)
+    row = books.row(Asset, asset)
     if row is None:
         raise Refused(Reason.UNKNOWN_ASSET)
     return row

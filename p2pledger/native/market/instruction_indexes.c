@@ -347,6 +347,27 @@ static int note_side(struct update *update, const uint8_t *id, const struct fiel
     return note(update, INDEX_REFERENCES, subject, id, adds);
 }
 
+static int has_same_accounts(const struct p2l_member *one, const struct p2l_member *other)
+{
+    int is_equal = one->leg_count == other->leg_count && one->affirmation_count == other->affirmation_count;
+    for (size_t i = 0; is_equal && i < one->leg_count; i++)
+        is_equal = is_same(one->legs[i], other->legs[i]);
+    for (size_t i = 0; is_equal && i < one->affirmation_count; i++)
+        is_equal = memcmp(one->affirmations[i].account, other->affirmations[i].account, 32) == 0;
+    return is_equal;
+}
+
+/* Whether the other version of an open principal is known to have the same entries by account and asset. */
+static int stays_open(const struct fields *row, const struct fields *other)
+{
+    if (!other->is_open_principal || !is_same(row->added_charges, other->added_charges))
+        return 0;
+    if (row->member != NULL)
+        return has_same_accounts(row->member, other->member);
+    return row->participants == other->participants && is_same(row->counterparty, other->counterparty) &&
+           memcmp(row->legs_digest, other->legs_digest, 32) == 0;
+}
+
 /* Notes the entries of one version of a row, except those that the other version is known to share. */
 static int note_instruction(struct update *update, const struct p2l_state *state, const uint8_t *id,
                             const struct fields *row, const struct fields *other, int adds)
@@ -354,11 +375,7 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     uint8_t subject[COUNTED + 1];
     if (row->by == NULL)
         return 1;
-    if (row->is_open_principal &&
-        !(row->member == NULL && other->is_open_principal && row->participants == other->participants &&
-          is_same(row->counterparty, other->counterparty) && memcmp(row->legs_digest, other->legs_digest, 32) == 0 &&
-          is_same(row->added_charges, other->added_charges)) &&
-        !note_open(update, state, id, row, adds))
+    if (row->is_open_principal && !stays_open(row, other) && !note_open(update, state, id, row, adds))
         return 0;
     for (int i = 0; i < 2; i++) {
         const struct p2l_span text = i ? row->own_reference : row->reference;
@@ -375,6 +392,8 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     if (row->settled_height != 0 &&
         !note(update, INDEX_SETTLED_INSTRUCTIONS, subject + 8 - INDEX_SUBJECT_BYTES, id, adds))
         return 0;
+    if (other->by != NULL && row->outcome == other->outcome && memcmp(row->by, other->by, 32) == 0)
+        return 1;
     memcpy(subject, row->by, 32);
     subject[32] = (uint8_t)row->outcome;
     subject[COUNTED] = (uint8_t)adds;
@@ -395,9 +414,15 @@ static int note_member(struct update *update, uint8_t generation, const struct p
 {
     const struct p2l_member *const members[2] = {old, new};
     uint8_t buffers[2][P2L_MEMBER_ROW_MAX];
+    struct p2l_span values[2] = {{NULL, 0}, {NULL, 0}};
     struct fields rows[2];
+    for (int i = 0; i < 2; i++)
+        if (members[i] != NULL)
+            values[i] = p2l_member_row(members[i], buffers[i]);
+    if (old != NULL && new != NULL && is_same(values[0], values[1]) && has_same_accounts(old, new))
+        return 1; /* Only another member has changed. */
     for (int i = 0; i < 2; i++) {
-        if (!read_fields(members[i] != NULL ? p2l_member_row(members[i], buffers[i]) : (struct p2l_span){NULL, 0}, &rows[i]))
+        if (!read_fields(values[i], &rows[i]))
             return 0;
         rows[i].member = members[i];
         rows[i].generation = generation;
