@@ -2,10 +2,12 @@
 
 A row means the same as an ``instruct`` with the same values, and its cells go through the same parser. But each
 distinct text of a column is parsed once, and each name, market and key is read once for the whole table.
+A bare number never means smallest units or days since 1970 here, as it can in ``instruct``.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
 from typing import Any, Final
@@ -63,6 +65,10 @@ _IF_EMPTY: Final[Mapping[str, object]] = {
 _COLUMNS: Final = (*_REQUIRED, *_IF_EMPTY)
 _ACCOUNTS: Final = ("by", "seller", "buyer", "counterparty", "venue")
 _ASSET_OF: Final = {"quantity": "security", "amount": "money", "tolerance": "money"}
+_DATES: Final = ("trade_day", "settle_day")
+_ZERO: Final = re.compile(r"0+(\.0+)?")
+_COUNT: Final = re.compile(r"\s*(?!\d{8}\s*$)\d+\s*")
+"""A bare number, other than a date such as 20270106."""
 _ROWS_AT_ONCE: Final = 1_024
 """The most rows that are parsed without yielding to the event loop."""
 
@@ -103,7 +109,8 @@ class SideTable:
 
     async def _prepare(self, names: Names) -> None:
         names = await names_with_accounts(self._client, names, [x for x in self._texts if is_prefix(x.strip())])
-        parsers = {name: _column_parser(name, replace(names, say=self._say)) for name in self._cells}
+        names = replace(names, say=self._say, whole_units=True)
+        parsers = {name: _column_parser(name, names) for name in self._cells}
         values: dict[str, list[Any]] = {name: [] for name in _COLUMNS}
         self._values = values
         for start in range(0, self.count, _ROWS_AT_ONCE):
@@ -137,7 +144,10 @@ class SideTable:
         for at, (counterparty, by, seller, buyer) in enumerate(self._rows("counterparty", "by", "seller", "buyer")):
             if not (counterparty or by in (seller, buyer)):
                 where, why = f"row {at + 1}", "by is neither the seller nor the buyer"
-                raise InvalidInput("field counterparty is missing", where=where, why=why, code="missing_field")
+                hint = "For a customer's trade, give its sub-account as by too, or name the counterparty"
+                raise InvalidInput(
+                    "field counterparty is missing", where=where, why=why, hint=hint, code="missing_field"
+                )
 
     def _require_distinct_references(self) -> None:
         """The ledger would refuse the second row as a repeat, which a caller takes for "it has entered"."""
@@ -145,7 +155,8 @@ class SideTable:
         for at, (by, reference) in enumerate(self._rows("by", "own_reference")):
             if (first := first_rows.setdefault((by, normalise_reference(reference)), at)) != at:
                 what, hint = f"row {first + 1} has the same own reference", "Give each booking its own"
-                raise InvalidInput(what, where=f"row {at + 1}", hint=hint, code="usage")
+                why = "letter case and a number's leading zeros do not count"
+                raise InvalidInput(what, where=f"row {at + 1}", why=why, hint=hint, code="usage")
 
     async def _require_places(self) -> None:
         """Check the first row that states a place of trade, and the first that states two."""
@@ -210,6 +221,13 @@ def _column_parser(name: str, names: Names) -> Callable[[Cell, bytes], Any]:
 def _parse_cell(name: str, parse: Callable[[Cell, bytes], Any], cell: Cell, asset: bytes) -> Any:
     if cell == "":
         return _IF_EMPTY[name]
-    if name in _ASSET_OF and not asset and cell != "0":
+    if name in _ASSET_OF and not asset:
+        if isinstance(cell, str) and _ZERO.fullmatch(cell):
+            return 0
         raise InvalidInput("field money is missing", code="missing_field")
+    if name in _DATES and isinstance(cell, str) and _COUNT.fullmatch(cell):
+        why = "spreadsheets and programs count days from different dates"
+        raise InvalidInput(f"{cell[:40]} is not a date", why=why, hint="Write it as 2027-01-06", code="bad_field")
+    if name == "own_reference" and isinstance(cell, str) and cell.isspace():
+        raise InvalidInput("field own_reference is missing", code="missing_field")
     return parse(cell, asset)

@@ -35,6 +35,8 @@ def read_columns(table: Any, constants: Mapping[str, CellInput]) -> dict[str, li
     """Return a table's columns, and one for each constant. All have the same length. Raises InvalidInput."""
     if isinstance(table, Mapping):
         columns = {name: _listed(name, values) for name, values in table.items()}
+    elif type(table).__name__ == "LazyFrame":
+        raise InvalidInput("a LazyFrame has no rows yet", hint="Give table.collect()", code="bad_arguments")
     elif hasattr(table, "columns"):
         names = list(getattr(table, "column_names", table.columns))
         if len(set(names)) < len(names):

@@ -60,6 +60,15 @@ async def test_a_row_is_the_instruction_with_the_same_values():
         assert [each.transaction.operations[0].tolerance for each in sent[:3]] == [25, 5, 0]
 
 
+async def test_a_bare_number_means_whole_units():
+    async with local_cluster() as cluster:
+        ledger = await market(cluster)
+        rows = [sale(1, tolerance="5"), sale(2, amount="0.00", money=None, settle_day=f"{TODAY:%Y%m%d}")]
+        sent = await signed_of(ledger, [each.check() for each in await ledger.enter_sides([SHARED | x for x in rows])])
+        tolerant, free = (each.transaction.operations[0] for each in sent)
+        assert (tolerant.tolerance, len(free.legs), free.settle_day) == (500, 1, tolerant.settle_day)
+
+
 async def test_a_bad_table_is_reported_before_anything_is_sent():
     async with local_cluster() as cluster:
         ledger = await market(cluster, "broker-1")
@@ -79,6 +88,9 @@ async def test_a_bad_table_is_reported_before_anything_is_sent():
             ({"own_reference": "x" * 36}, "bad_field"),
             ({"trade_day": datetime(2027, 1, 4, 23, 30, tzinfo=UTC)}, "bad_field"),
             ({"settle_day": "soon"}, "bad_field"),
+            ({"settle_day": 46393}, "bad_field"),
+            ({"trade_day": "46391"}, "bad_field"),
+            ({"own_reference": " "}, "missing_field"),
             ({"security": "XS0000000009@CSDC"}, "unknown_asset"),
         ]:
             with requests_of(ledger) as requests, pytest.raises(InvalidInput, match="row 2") as raised:
