@@ -6,6 +6,7 @@ end all honest seats must agree, must have kept their promises, must have ordere
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -87,7 +88,7 @@ def vote_for_everything() -> Callable[[World, Seat, Message], None]:
 
 
 def run_schedule(
-    seed: int, *, quorum: int | None = None, n: int | None = None, villain_count: int | None = None
+    seed: int, *, quorum: int | None = None, n: int | None = None, villain_count: int | None = None, is_pipelined=False
 ) -> World:
     """One schedule, judged while it runs and at the end. The world is returned for a look; AssertionError if bad."""
     n = n or (4, 4, 4, 5, 7)[seed % 5]
@@ -106,6 +107,8 @@ def run_schedule(
         from_ms = dice.randint(0, BAD_MS)
         weather.partitions.append((from_ms, from_ms + dice.randint(500, 6_000), dice.getrandbits(n)))
     world.link = weather
+    if is_pipelined:
+        world.is_pipelined, world.passing = True, set(dice.sample(range(n), max_faulty_weight(n)))
     honest = [seat for seat in world.seats if seat.index not in villains]
     for index in villains:
         kind = "twins" if quorum is not None else dice.choice(("twins", "twins", "nuller", "silent"))
@@ -117,7 +120,7 @@ def run_schedule(
         elif kind == "nuller":
             seat.villain = vote_for_everything()
     world.start(honest)
-    for number in range(dice.randint(3, 12)):
+    for number in range(dice.randint(3, 12) * (12 if is_pipelined else 1)):
         digest = bytes([number + 1]) * 32
         for seat in world.seats:
             if seat.villain is None:
@@ -142,6 +145,15 @@ def run_schedule(
         assert all_ordered(honest), [seat.finals[-1].height for seat in honest]
         assert [seat.timer for seat in honest] == [None] * len(honest), "somebody does not rest"
     return world
+
+
+@pytest.mark.slow
+def test_early_proposals_and_passed_turns_survive_the_same_schedules() -> None:
+    counts: Counter[str] = Counter()
+    for seed in range(sized(12, full=150)):
+        for seat in run_schedule(seed, is_pipelined=True).seats:
+            counts += seat.engine.counters if seat.engine else Counter()
+    assert all(counts[name] for name in ("early_proposal", "withdrawn_proposal", "followed_pass", "passed_view"))
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ import heapq
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
 
 from p2pledger.core import merkle_root
@@ -160,6 +161,9 @@ class World:
         self.validators = self.validators_in(0)
         self.genesis = genesis_of(self.validators)
         self.quorum = quorum
+        self.is_pipelined = False
+        """Whether leaders propose early, and those in ``passing`` pass their turns. Only within one epoch."""
+        self.passing: set[int] = set()
         self.link = link or (lambda world, source, target, message: 10)
         self.now_ms = 0
         self.sent = 0
@@ -203,7 +207,9 @@ class World:
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
             quorum=self.quorum,
+            allows_passing=self.is_pipelined,
         )
+        seat.engine.proposes_early, seat.engine.passes_turns = self.is_pipelined, seat.index in self.passing
         self.apply_effects(seat, seat.engine.start(self.now_ms))
         self.notify_work(seat)
 
@@ -237,10 +243,11 @@ class World:
 
     # --- the fake node ----------------------------------------------------------------------------------------------
 
-    def ancestry(self, seat: Seat) -> list[Block]:
-        """From the tip of the notarised chain down to (without) the genesis."""
+    def ancestry(self, seat: Seat, top: BlockRef | None = None) -> list[Block]:
+        """From ``top``, or the tip of the notarised chain, down to (without) the genesis."""
         found = []
-        name = seat.tip.id if seat.tip else self.genesis.id
+        top = top or seat.tip
+        name = top.id if top else self.genesis.id
         while name != self.genesis.id:
             found.append(seat.blocks[name])
             name = seat.blocks[name].header.parent
@@ -307,6 +314,8 @@ class World:
                 seat.blocks[block.id] = block
                 seat.batches.update(block.digests)
                 self._inject(seat, BlockChecked(block.header.view, block.id, True))
+            case BuildBlock(view, parent, is_early=True):
+                self.at(0, partial(self._build_early, seat, seat.engine, view, parent))
             case BuildBlock(view, _):
                 self._inject(seat, BlockBuilt(view, self.build(seat, effect)))
             case Notarised(block, _):
@@ -340,6 +349,16 @@ class World:
                 seat.contradictions.append(effect)
             case _:
                 raise AssertionError(f"an unknown effect: {effect!r}")
+
+    def _build_early(self, seat: Seat, engine: Simplex, view: int, parent: BlockRef) -> None:
+        """Answer unless a restart or a later request has replaced the request."""
+        if seat.engine is engine and engine.view < view and engine.proposed_block == seat.blocks[parent.id]:
+            ordered = {each for block in self.ancestry(seat, parent) for each in block.digests}
+            if digests := tuple(sorted(seat.batches - ordered)):
+                time_ms = max(self.now_ms, parent.time_ms + 1)
+                block = make_block(engine.validators, view, parent, digests, time_ms=time_ms)
+                seat.blocks[block.id] = block
+                self.step(seat, BlockBuilt(view, block))
 
     def _inject(self, seat: Seat, event: Input) -> None:
         generation = seat.generation
