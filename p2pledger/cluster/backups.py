@@ -295,7 +295,7 @@ def rekey(
 
 def _retire_key(folder: Path, public_key: str) -> None:
     """Move the node key and its vote log to a new folder, or to the one that a killed run has begun to fill."""
-    if not (files := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(VIEW_FILE)]):
+    if not (files := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(f"{VIEW_FILE}*")]):
         return
     prefix = f"retired-{public_key[:8]}-"
     begun = (path for path in folder.glob(f"{prefix}*") if not any(os.path.lexists(path / x.name) for x in files))

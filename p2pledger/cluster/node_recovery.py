@@ -226,7 +226,7 @@ def _inspect_vote_log(institution: Institution) -> _VoteLog:
         if not is_marked_original(folder):
             return _VoteLog.POSSIBLY_WHOLE
         try:
-            require_newest_votes(folder, view)
+            require_newest_votes(folder, *store.vote_log_position())
         except BadConfiguration:
             return _VoteLog.LOST
     return _VoteLog.POSSIBLY_WHOLE if view else _VoteLog.UNUSED

@@ -96,7 +96,7 @@ def _own_report(institution: Institution, genesis: Genesis, store: Store) -> Rep
     knows_votes = store.may_vote and not has_later_vote(folder, keypair.public_key)
     try:
         require_original(folder)
-        require_newest_votes(folder, store.highest_voted_view())
+        require_newest_votes(folder, *store.vote_log_position())
     except BadConfiguration:
         knows_votes = False
     recovery = replace(load_recovery(store), may_vote=knows_votes)

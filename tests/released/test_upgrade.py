@@ -145,7 +145,7 @@ async def test_distant_validators_are_upgraded_and_one_goes_back_after_a_crash(t
                 await cluster.kill(name)
                 use(program)
                 await cluster.restart(name)
-                assert program_that_runs(cluster.node(name).process.pid) == program
+                assert [program_that_runs(node.process.pid) for node in cluster.ps() if node.name == name] == [program]
 
             await market.settle(TRADES_A_STEP, replace_program)
         await activate_rules(market, NEWEST_RULES_OF[RELEASED[-1]])

@@ -10,7 +10,7 @@ rules.json      a proposed rules version with its approvals, if any
 validators.json    the validators in force, for the cluster that runs the node
 added.json      marks a node that was added to a cluster, as a validator or an observer
 contacts.json   the validators' addresses; only in an institution's node
-original, voted_view    distinguish the original files of an institution's validator from a copy
+original, voted_view*   distinguish the original files of an institution's validator from a copy
 trusted_header             the block that the invitation has pinned; the node's chain must contain it
 ended_chain, later_vote    stop the node from voting, after a restart report or a vote that its log lacks
 votes.db-records    the newest votes and blocks; present while the node runs, and after a crash

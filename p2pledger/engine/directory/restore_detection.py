@@ -12,6 +12,7 @@ Peers may reveal a rollback that the files do not (``network/last_vote.py``). ``
 
 from __future__ import annotations
 
+import struct
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +37,9 @@ VIEW_FILE: Final = "voted_view"
 
 Its name does not match ``votes.db*``, so that copying those files does not restore an old one.
 """
+_POSITION_FILE: Final = f"{VIEW_FILE}-position"
+"""The file with the vote log's position, as three numbers. Earlier releases allow no more bytes in ``VIEW_FILE``."""
+_POSITION: Final = struct.Struct(">QQQ")
 LATER_VOTE_FILE: Final = "later_vote"
 """The file that holds the node's public key once its vote log is known to lack votes."""
 
@@ -90,22 +94,33 @@ def is_marked_original(directory: Path) -> bool:
     return False
 
 
-def require_newest_votes(directory: Path, view: int) -> None:
-    """Record the vote log's highest view in a marked directory. Call it at each start and stop, and every few seconds.
+def _read_position(directory: Path, view: int) -> tuple[int, ...]:
+    """Return the recorded position if it has this view. Otherwise it is from an earlier key or release."""
+    path = directory / _POSITION_FILE
+    data = path.read_bytes() if path.exists() else b""
+    position = _POSITION.unpack(data) if len(data) == _POSITION.size else ()
+    return position if view and position[:1] == (view,) else (view, 0, 0)
 
-    Raises BadConfiguration ``old_vote_log`` if a higher view was recorded before. The inode would not reveal an
-    overwritten file.
+
+def require_newest_votes(directory: Path, view: int, floor: int = 0, count: int = 0) -> None:
+    """Record the ``vote_log_position`` in a marked directory. Call it at each start and stop, and every few seconds.
+
+    Raises BadConfiguration ``old_vote_log`` if a later position was recorded before. The inode would not reveal an
+    overwritten file. Without ``floor`` and ``count``, only the highest view is compared.
     """
-    noted = _read_voted_view(directory)
-    if view < noted:
+    noted, position = _read_voted_view(directory), (view, floor, count)
+    noted_position = _read_position(directory, noted)
+    if view < noted or ((floor or count) and position < noted_position):
+        ends = f"it ends with view {view}, and this key has voted up to view {noted}"
         raise BadConfiguration(
             "this validator's vote log was replaced by an older copy",
             where=str(directory),
-            why=f"it ends with view {view}, and this key has voted up to view {noted}",
+            why=ends if view < noted else f"it lacks votes that this key has cast up to view {noted}",
             hint="Restore the newest vote log, or give the node a new key with: p2pledger node rekey",
             code="old_vote_log",
         )
-    if view > noted and (directory / ORIGINAL_MARKER_FILE).exists():
+    if position > noted_position and (directory / ORIGINAL_MARKER_FILE).exists():
+        write_durably(directory / _POSITION_FILE, _POSITION.pack(*position))
         _write_voted_view(directory, view)
 
 

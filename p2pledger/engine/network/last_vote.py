@@ -38,6 +38,7 @@ Votes may be relayed, so the node need not have sessions with a quorum.
 """
 _MAX_DEPARTED_VOTES: Final = 2_048
 _MAX_VOTES: Final = 8
+_MAX_KEPT_VOTES: Final = 4
 
 
 class LastVotes(PeerProtocol):
@@ -47,7 +48,7 @@ class LastVotes(PeerProtocol):
 
     def __init__(self, host: Host, recovery: Recovery, voted_view: int | None) -> None:
         self._host, self._node = host, host.node
-        self._departed_votes: BoundedMap[bytes, Vote] = BoundedMap(limit=_MAX_DEPARTED_VOTES)
+        self._departed_votes: BoundedMap[bytes, list[Vote]] = BoundedMap(limit=_MAX_DEPARTED_VOTES)
         self._voted_view = voted_view or 0
         self._final_view = self._node.final_block.header.view
         self._logged_votes = {
@@ -66,20 +67,24 @@ class LastVotes(PeerProtocol):
 
     def on_disconnect(self, session: PeerSession) -> None:
         if self._node.is_validator(session.key) and (votes := self._votes_of(session)):
-            self._departed_votes.put_newest(session.key, max(votes, key=lambda vote: (vote.view, vote.kind)))
+            self._departed_votes.put_newest(session.key, votes[:_MAX_KEPT_VOTES])
 
     def answer(self, session: PeerSession, query: Query) -> Answer:
         return Answer(query.request, "", (tuple(vote.encode() for vote in self._votes_of(session)[:_MAX_VOTES]),))
 
     def _votes_of(self, session: PeerSession) -> list[Vote]:
-        """Return the newest known votes of a session's validator. They are unverified; the requester checks them."""
-        votes = [vote for vote in (session.last_vote, self._departed_votes.get(session.key)) if vote is not None]
+        """Return the newest known votes of a session's validator. They are unverified; the requester checks them.
+
+        The last one received comes first. The highest view need not be the last, since some votes are cast in advance.
+        """
+        votes = [] if session.last_vote is None else [session.last_vote]
+        votes += self._departed_votes.get(session.key) or ()
         validators = self._node.validators
         signer = validators.signer_index(session.key)
-        for each in self._node.newest_certificates():
+        for each in sorted(self._node.newest_certificates(), key=lambda each: abs(each.view - self._node.view)):
             if signer is not None and each.epoch == validators.epoch and signer in each.signers:
                 votes.append(Vote(each.epoch, each.view, each.kind, each.block, signer, dict(each.signatures)[signer]))
-        return votes
+        return list(dict.fromkeys(votes))
 
     def on_answer(self, session: PeerSession, answer: Answer) -> None:
         """Handle a peer's answer.

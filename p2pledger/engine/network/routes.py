@@ -34,6 +34,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from math import inf
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
@@ -69,6 +70,8 @@ _MIN_OUTLIER_MS: Final = 50
 _PASS_FACTOR: Final = 1.5
 _MIN_PASS_GAIN_MS: Final = 20
 """A leader passes if its quorum distance exceeds that of a quorum of others by this, and by ``_PASS_FACTOR``."""
+_LOG_PASSES_MS: Final = 10_000
+"""The shortest time between two log lines about passing, since a peer's reports can change the choice at will."""
 _MAX_PINGS: Final = 8
 """The most pings in one distance measurement. A busy peer answers late, so one quick answer proves it near."""
 _PROBE_INTERVAL_VIEWS: Final = 64
@@ -129,6 +132,10 @@ class Routes:
         self._is_quorum_distant = False
         self._logged_collects: bool | None = None
         self._logged_passes = False
+        self._logged_passes_ms, self._log_passes_ms = -inf, inf
+        """When that choice was last logged, and when a change that came too soon after it is to be logged."""
+        self._skipped: set[int] = set()
+        """The leaders that were skipped when the distances were last compared."""
         self._leaders_ahead = 1
         self._engine: Simplex | None = None
         """The engine that was given the current collectors; None after the sessions have changed."""
@@ -145,6 +152,8 @@ class Routes:
         """Bring the collectors up to date, and send own batches to the next leader."""
         if self._engine is not self._node.simplex:
             self._choose_collectors()
+        elif self._node.simplex.leaders.skipped != self._skipped or self._host.now_ms >= self._log_passes_ms:
+            self._adapt_to_distance()
         if self._node.view >= self._probe_view:
             self._probe_view = self._node.view + _PROBE_INTERVAL_VIEWS
             sessions = list(self._host.nodes.values())
@@ -190,18 +199,21 @@ class Routes:
         keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects else ()
         self._node.simplex.set_collectors(frozenset(keys), announces=bool(able), overlaps=overlaps)
         self._engine.prefers_broadcast = bool(seated) and not collects
-        self._adapt_to_distance(self._engine, is_few_all_to_all=self._engine.prefers_broadcast and not overlaps)
+        self._adapt_to_distance()
         # A leader waits for a quorum only, so the most distant of many validators would miss every proposal.
         self._leaders_ahead = 2 if overlaps else 1
         allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _MAX_FORWARDED_BYTES // len(validators) ** 2)
         self._allowance_bytes = min(allowance_bytes, MAX_SMALL_PAYLOAD_BYTES) if keys else 0
 
-    def _adapt_to_distance(self, engine: Simplex, *, is_few_all_to_all: bool) -> None:
+    def _adapt_to_distance(self) -> None:
         """Choose whether to propose early and to pass turns, and report this node's distance to the validators."""
+        engine = self._node.simplex
+        self._skipped = engine.leaders.skipped
+        is_few_all_to_all = engine.prefers_broadcast and len(engine.validators) < MANY_VALIDATORS
         own_ms = (self._quorum_distance_ms() or 0) if is_few_all_to_all else 0
         engine.round_trip_ms = own_ms = own_ms if own_ms > NEAR_ROUND_TRIP_MS else 0
         engine.proposes_early, reported = bool(own_ms), []
-        for member in engine.validators.members:
+        for signer, member in enumerate(engine.validators.members):
             if (session := self._host.nodes.get(member.key)) is None:
                 continue
             if session.identity.wire_version < EARLY_PROPOSAL_WIRE_VERSION:
@@ -209,7 +221,7 @@ class Routes:
             elif engine.allows_passing and session.sent_quorum_distance_ms != own_ms:
                 session.sent_quorum_distance_ms = own_ms
                 self._host.send(session, QuorumDistance(own_ms))
-            if session.quorum_distance_ms:
+            if session.quorum_distance_ms and signer not in self._skipped:
                 reported.append((session.quorum_distance_ms, member.weight))
         others_ms, parameters = quorum_time_ms(reported, engine.validators.quorum), self._node.parameters
         engine.passes_turns = (
@@ -217,8 +229,12 @@ class Routes:
             and own_ms > max(_PASS_FACTOR * others_ms, others_ms + _MIN_PASS_GAIN_MS)
             and not (parameters.block_reward or parameters.least_fee)  # A leader would give up its income.
         )
+        self._log_passes_ms = inf
         if engine.passes_turns != self._logged_passes:
-            self._logged_passes = engine.passes_turns
+            if self._host.now_ms < self._logged_passes_ms + _LOG_PASSES_MS:
+                self._log_passes_ms = self._logged_passes_ms + _LOG_PASSES_MS
+                return
+            self._logged_passes, self._logged_passes_ms = engine.passes_turns, self._host.now_ms
             fields = (("round_trip_ms", own_ms), ("others_ms", others_ms or 0))
             self._host.emit(
                 Log("info", "leader_turns", (("turns", "passed" if engine.passes_turns else "taken"), *fields))

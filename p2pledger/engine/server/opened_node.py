@@ -96,7 +96,7 @@ class OpenNode:
             await trio.sleep(_VOTE_PROGRESS_INTERVAL_S)
             with suppress(OSError, P2PLedgerError):  # The vote log's own writes report a failing disk.
                 await trio.to_thread.run_sync(
-                    lambda: require_newest_votes(self.config.directory, self.store.highest_voted_view())
+                    lambda: require_newest_votes(self.config.directory, *self.store.vote_log_position())
                 )
 
     async def _wait_until_stored(self, height: int) -> None:

@@ -292,7 +292,7 @@ async def _open_store(
         await trio.to_thread.run_sync(remove_durably, never_voted)
         if store.has_complete_vote_log and not config.read_only:
             require_original(config.directory)
-            require_newest_votes(config.directory, store.highest_voted_view())
+            require_newest_votes(config.directory, *store.vote_log_position())
         if has_later_vote(store.directory, keypair.public_key):
             store.may_vote = store.has_complete_vote_log = False
             sentence = "This key has cast votes that the vote log lacks: this node observes until it has a new key"
@@ -303,7 +303,7 @@ async def _open_store(
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(store.stop_log)
         if store.has_complete_vote_log and not config.read_only:
-            require_newest_votes(config.directory, store.highest_voted_view())
+            require_newest_votes(config.directory, *store.vote_log_position())
     except BaseException as error:
         for cause in leaf_exceptions(error):
             if isinstance(cause, StorageFailed) and cause.code == "file_lost" and cause.where == VOTES_FILE:

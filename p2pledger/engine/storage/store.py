@@ -807,6 +807,15 @@ class Store:
         [newest] = self._votes.row("SELECT max(view) FROM votes") or (None,)
         return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
 
+    def vote_log_position(self) -> tuple[int, int, int]:
+        """Return the highest view, the view below which votes are pruned, and the number of votes from there on.
+
+        As a tuple it grows with every vote. The highest view alone does not, since some votes are cast in advance.
+        """
+        view, floor = self.highest_voted_view(), self._votes.meta("floor") or b""
+        [count] = self._votes.row("SELECT count(*) FROM votes WHERE view >= ?", (floor,)) or (0,)
+        return view, int.from_bytes(floor, "big"), count
+
     def finalisation_after(self, epoch: int, view: int) -> CertificateRecord | None:
         """Return an epoch's first stored finalisation within the 256 views after ``view``, or None."""
         sql = CERTIFICATES.select + "WHERE kind = ? AND view > ? AND view <= ? AND epoch = ? ORDER BY view LIMIT 1"

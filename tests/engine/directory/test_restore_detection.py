@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import time
+from contextlib import closing
 
 import pytest
 
@@ -14,7 +15,10 @@ from p2pledger.engine.directory.restore_detection import (
     require_newest_votes,
     require_original,
 )
+from p2pledger.engine.storage.pruning import delete_votes
+from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.errors import BadConfiguration
+from tests.engine.storage.workload import open_store
 
 
 def next_tick(path):
@@ -70,3 +74,29 @@ def test_a_directory_of_an_earlier_release_survives_a_chown_after_its_first_star
     require_original(folder)
     with pytest.raises(BadConfiguration, match="up to view 7"):
         require_newest_votes(folder, 6)
+
+
+def test_an_older_vote_log_is_refused_although_it_has_the_same_highest_view(tmp_path):
+    folder = tmp_path / "node"
+
+    def run(*views, fresh=False, prune_below=0):
+        with closing(open_store(folder, fresh=fresh)) as store:
+            if fresh:
+                (folder / KEY_FILE).write_text("key")
+                mark_original(folder)
+            require_newest_votes(folder, *store.vote_log_position())
+            store.commit([VoteRecord(0, view, 2, bytes(32), b"vote") for view in views])
+            if prune_below:
+                delete_votes(store._votes, prune_below)
+            require_newest_votes(folder, *store.vote_log_position())
+
+    run(1, 2, 33, fresh=True)
+    for view, prune_below in ((3, 0), (4, 3), (5, 0)):
+        older = (folder / "votes.db").read_bytes()
+        run(view, prune_below=prune_below)
+        newest = (folder / "votes.db").read_bytes()
+        (folder / "votes.db").write_bytes(older)
+        with pytest.raises(BadConfiguration, match="older copy"):
+            run()
+        (folder / "votes.db").write_bytes(newest)
+    run()

@@ -1,16 +1,24 @@
 """Whole nodes in the timed simulator, far apart: they propose early, batch often, and lead from the best places."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from p2pledger.engine.network.effects import Log, Received, Send
 from p2pledger.engine.network.events import SpareCoresSet, TimerFired
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.placement import in_regions
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.sim.timed import Costs
-from p2pledger.primitives.chain.messages import ProposalMessage, decode_message
-from p2pledger.primitives.chain.votes import Vote
+from p2pledger.primitives.chain.messages import (
+    CertificateMessage,
+    ProposalMessage,
+    QuorumDistance,
+    VoteMessage,
+    decode_message,
+)
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 
 pytestmark = pytest.mark.slow
 
@@ -107,3 +115,90 @@ def test_a_leader_that_earns_rewards_does_not_pass():
     peer.configure(SpareCoresSet(1))  # It chooses its routes again.
     peer.step(TimerFired(), peer.now_ms)
     assert not peer.node.simplex.passes_turns
+
+
+def rest(trial, seconds):
+    trial.network.run_until(trial.network.now_us + 1_000_000 * seconds)
+
+
+def pass_always(validator):
+    """Make a Byzantine validator pass every turn."""
+    engine, always = validator.peer.node.simplex, property(lambda self: True, lambda self, value: None)
+    engine.__class__ = type("AlwaysPassing", (type(engine),), {"passes_turns": always})
+
+
+def test_the_network_becomes_idle_although_every_second_leader_passes():
+    trial, validators = start(CONTINENTS)
+    seats = validators[0].peer.node.validators
+    by_signer = {seats.signer_index(each.identity.node_key): each for each in validators}
+    pass_always(by_signer[(seats.signer_index(validators[SINGAPORE].identity.node_key) + 2) % 4])
+    trial.offer(19, 4, 0, origins=1)
+    rest(trial, 2)
+    height = validators[0].peer.final_height
+    rest(trial, 3)
+    assert validators[0].peer.final_height == height
+    assert all(each.counters["passed_view"] for each in engines(validators))
+
+
+@pytest.mark.parametrize("kind", ["hung", "observing"])
+def test_the_remote_validator_stops_passing_while_it_skips_another(kind):
+    trial, validators = start(CONTINENTS)
+    validators[1].set_fault(kind)
+    trial.offer(9, 5, 0, origins=1)
+    assert not validators[SINGAPORE].peer.node.simplex.passes_turns
+
+
+def test_a_remote_validator_that_recovers_loses_its_points_although_it_passes():
+    trial, validators = start(CONTINENTS)
+    remote = validators[SINGAPORE]
+    remote.set_fault("hung")
+    trial.offer(9, 6, 0, origins=2)
+    assert validators[0].peer.node.simplex.leaders.skipped
+    remote.set_fault("hung", is_active=False)
+    trial.offer(9, 8, 0, origins=2)
+    assert not any(each.leaders.skipped for each in engines(validators))
+
+
+def test_a_peer_that_keeps_changing_its_report_does_not_fill_the_log():
+    remote = start(CONTINENTS)[1][SINGAPORE]
+    peer, session = remote.peer, next(number for number, route in remote._routes.items() if route.peer)
+    began_ms, logs = peer.now_ms, []
+    for number in range(300):
+        effects = peer.step(Received(session, QuorumDistance(number % 2).encode()), began_ms + 100 * number)
+        logs += [effect for effect in effects if isinstance(effect, Log) and effect.event == "leader_turns"]
+    assert 1 <= len(logs) <= 3
+
+
+@pytest.mark.parametrize("passes_late", [False, True])
+def test_a_slow_collector_that_passes_delays_nobody_for_long_and_shifts_no_blame(passes_late):
+    trial, validators = start(Topology.parse("[network]\nlatency_ms = 0.5\n"))
+    for each in validators:
+        each.peer.configure(SpareCoresSet(0))  # So votes are collected.
+    trial.offer(19, 0.5, 0)
+    *honest, faulty = validators
+    engine, send, passes = faulty.peer.node.simplex, faulty._obey, {}
+    pass_always(faulty)
+
+    def deliver(effect, after_us):
+        trial.network.after(after_us, partial(faulty._routes[effect.session].deliver, [effect.payload]))
+
+    def send_late(effects):
+        for effect in effects:
+            message = decode_message(effect.payload) if isinstance(effect, Send) else None
+            if not isinstance(message, VoteMessage | CertificateMessage | ProposalMessage):
+                send([effect])
+            elif (
+                not isinstance(message, VoteMessage) or (vote := Vote.decode(message.vote)).kind is not VoteKind.NULLIFY
+            ):
+                deliver(effect, 300_000)
+            else:
+                passes[vote.view, effect.session] = effect
+        for key in [key for key in passes if not passes_late or key[0] <= engine.view]:
+            deliver(passes.pop(key), 0)  # If it is late, the votes for the view before have reached their collector.
+
+    faulty._obey = send_late
+    trial.offer(19, 4, 0, origins=3)
+    assert trial.offer(19, 2, 0, origins=3).percentile_ms(0.5) < 50
+    assert not any(
+        one.peer.node.leader_reports[other.identity.node_key].is_skipped for one in honest for other in honest
+    )

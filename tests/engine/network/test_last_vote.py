@@ -9,8 +9,9 @@ from p2pledger.engine.network.effects import SessionOpened
 from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN, REQUEST_ID
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.primitives.chain.messages import Answer
+from p2pledger.primitives.chain.messages import Answer, VoteMessage
 from p2pledger.primitives.chain.records import VoteRecord
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
 
@@ -106,3 +107,26 @@ def test_a_network_starts_from_cold(validators: int, starting: int) -> None:
             network.restart(number)
         assert network.trade(patience_ms=10_000)
     assert network.silenced == []
+
+
+def test_a_vote_that_was_cast_in_advance_does_not_hide_a_later_one() -> None:
+    network = Asking(replace(genesis_of(), rules=Gate.PASSED_TURNS.since))
+    network.found()
+    node = network.peers[0].node
+    by_signer = {node.validators.signer_index(NODE_KEYS[number].public_key): number for number in range(4)}
+    leader, passer, witness, other = (by_signer[(node.view + later) % 4] for later in range(4))
+    view = node.view + 29
+    passing = Vote.make(network.genesis.network_id, 0, view, VoteKind.NULLIFY, bytes(32), view % 4, NODE_KEYS[passer])
+    for number in (leader, witness, other):
+        network.receive(number, passer, VoteMessage(passing.encode()).encode())
+    network.run(50)
+    older = deepcopy(network.disks[leader])
+    assert network.votes(leader)[-1].view == view
+    network.crash(passer)
+    network.crash(other)
+    assert not network.trade(leader, 100)
+    network.crash(leader)
+    network.disks[leader] = older
+    network.restart(leader)
+    network.run(4_000)
+    assert network.silenced == [leader]

@@ -157,6 +157,8 @@ class Simplex(Engine):
         # The current view and its clocks.
         self._timeouts = ViewTimeouts(view_timeout_ms, view_timeout_cap_ms)
         self._view = recovered.final.view + 1
+        self._previous_view = recovered.final.view
+        """The view whose end led into this one. Views that were nullified in advance took no time, and do not count."""
         self._entered_ms = 0
         self._last_progress_ms = 0
         self._work_since_ms: int | None = None
@@ -287,13 +289,15 @@ class Simplex(Engine):
         self._to_finalise = [view for view in recent if self._rounds.certificate(view, VoteKind.NOTARISE)]
 
     def collector(self, view: int) -> bytes | None:
-        """Return the key of a view's leader, unless it cannot collect votes, is skipped or is presumed dead.
+        """Return the key of a view's leader, unless it cannot collect votes, is skipped, has passed or seems dead.
 
         A skipped node uses no collectors: its batches would reach leaders after their turns, and all must see its
         votes to notice its recovery.
         """
         leader = self._validators.leader(view)
         if view < self._collects_from_view or leader in self.leaders.skipped or self.leaders.is_own_turn_skipped:
+            return None
+        if view <= self._rounds.top_nullified and self._rounds.certificate(view, VoteKind.NULLIFY):
             return None
         key = self._validators.members[leader].key
         return key if key in self._collectors and leader not in self._timeouts.silent_leaders else None
@@ -494,6 +498,7 @@ class Simplex(Engine):
                 else:
                     self._rounds.top_nullified = max(self._rounds.top_nullified, certificate.view)
         self._view = self._rounds.first_open_view(self._view)
+        self._previous_view = self._view - 1
         for vote in recovered.votes:
             if vote.epoch != self._epoch or vote.view <= final_view:
                 continue
@@ -886,6 +891,19 @@ class Simplex(Engine):
             is_given_up=is_given_up,
         )
 
+    def _rate_passed_turns(self, views: range, collection_ms: int) -> None:
+        """[D] Rate the leaders of views that are stepped over. The first may have collected this node's last vote."""
+        for view in views:
+            leader = self._validators.leader(view)
+            if view == views.start and collection_ms:
+                block_time_ms = self._entry_block_time_ms
+                self.leaders.on_turn_ended(
+                    leader, collection_ms, self._now_ms, block_time_ms, is_nullified=False, was_idle=False
+                )
+            elif self.is_withdrawn(view):
+                self.counters["passed_view"] += 1
+                self.leaders.on_turn_passed(leader)
+
     def _drop_unlinked(self, view: int) -> None:
         for old in [old for old in self._unlinked_certificates if old <= view]:
             del self._unlinked_certificates[old]
@@ -916,9 +934,10 @@ class Simplex(Engine):
             self._out.append(Broadcast(certificate))
 
     def _enter_view(self, view: int, *, collection_ms: int = 0) -> None:
-        if view <= self._rounds.top_nullified:
-            self.counters["passed_view"] += self.is_withdrawn(view)
-            view = self._rounds.first_open_view(view)
+        self._previous_view = view - 1
+        if view <= self._rounds.top_nullified and (open_view := self._rounds.first_open_view(view)) > view:
+            self._rate_passed_turns(range(view, open_view), collection_ms)
+            view, collection_ms = open_view, 0
         self._view = view
         if (held := self._rounds.get(view)) is not None and held.is_build_early:
             held.build_asked, held.is_build_early = None, False  # The parent may be another now.
@@ -1318,7 +1337,7 @@ class Simplex(Engine):
 
     def _build_at_ms(self) -> int:
         """Return the time at which the leader proposes a block even if that block is empty."""
-        held, below = self._rounds.get(self._view), self._rounds.get(self._view - 1)
+        held, below = self._rounds.get(self._view), self._rounds.get(self._previous_view)
         grace_ms = self._timeouts.grace_ms
         if held is not None and held.build_declined_ms is not None:
             return held.build_declined_ms + grace_ms

@@ -189,6 +189,13 @@ class LeaderRatings:
         if record.points or leader in self.penalised:
             self._choose_skipped()
 
+    def on_turn_passed(self, leader: int) -> None:
+        """Remove a point if the leader's votes are prompt. One that always passes has no turn in which to recover."""
+        record = self._records[leader]
+        if record.points and record.is_responsive and not record.has_slow_batches:
+            record.points -= 1
+            self._choose_skipped()
+
     def _is_late(self, signer: int, delay_ms: int) -> bool:
         return delay_ms > 2 * (self.pace_ms or 0) and delay_ms > self._limit_ms(signer)
 
