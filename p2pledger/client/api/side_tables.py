@@ -67,8 +67,6 @@ _ACCOUNTS: Final = ("by", "seller", "buyer", "counterparty", "venue")
 _ASSET_OF: Final = {"quantity": "security", "amount": "money", "tolerance": "money"}
 _DATES: Final = ("trade_day", "settle_day")
 _ZERO: Final = re.compile(r"0+(\.0+)?")
-_COUNT: Final = re.compile(r"\s*(?!\d{8}\s*$)\d+\s*")
-"""A bare number, other than a date such as 20270106."""
 _ROWS_AT_ONCE: Final = 1_024
 """The most rows that are parsed without yielding to the event loop."""
 
@@ -225,9 +223,11 @@ def _parse_cell(name: str, parse: Callable[[Cell, bytes], Any], cell: Cell, asse
         if isinstance(cell, str) and _ZERO.fullmatch(cell):
             return 0
         raise InvalidInput("field money is missing", code="missing_field")
-    if name in _DATES and isinstance(cell, str) and _COUNT.fullmatch(cell):
-        why = "spreadsheets and programs count days from different dates"
-        raise InvalidInput(f"{cell[:40]} is not a date", why=why, hint="Write it as 2027-01-06", code="bad_field")
+    if name in _DATES and isinstance(cell, str) and (digits := cell.strip()).isdecimal():
+        if len(digits) != len("YYYYMMDD"):
+            why = "spreadsheets and programs count days from different dates"
+            raise InvalidInput(f"{cell[:40]} is not a date", why=why, hint="Write it as 2027-01-06", code="bad_field")
+        cell = f"{digits[:4]}-{digits[4:6]}-{digits[6:]}"
     if name == "own_reference" and isinstance(cell, str) and cell.isspace():
         raise InvalidInput("field own_reference is missing", code="missing_field")
     return parse(cell, asset)

@@ -90,6 +90,8 @@ async def test_a_bad_table_is_reported_before_anything_is_sent():
             ({"settle_day": "soon"}, "bad_field"),
             ({"settle_day": 46393}, "bad_field"),
             ({"trade_day": "46391"}, "bad_field"),
+            ({"settle_day": "06012027"}, "bad_field"),
+            ({"settle_day": "00046393"}, "bad_field"),
             ({"own_reference": " "}, "missing_field"),
             ({"security": "XS0000000009@CSDC"}, "unknown_asset"),
         ]:
