@@ -55,7 +55,8 @@ def test_after_a_long_stop_a_block_retires_little_more_than_the_last_one_entered
     world.now_ms += stopped_hours * HOUR_MS
     enter(world, "settled", 10)
     cost = world.outcome([]).due.swept.cost
-    assert 256 + 10 * TRADE_COST < cost < 256 + 3 * 10 * TRADE_COST + CANCELLATION_COST
+    most = 3 * 10 * (TRADE_COST if backlog == "settled" else CANCELLATION_COST)
+    assert 256 + 10 * TRADE_COST < cost < 256 + most + CANCELLATION_COST
     assert remaining(world) & old
 
 
@@ -72,13 +73,12 @@ def test_a_round_continues_across_the_upgrade(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("kind", "rules_version", "ceiling", "keeps_up"),
-    [("settled", 9, 64, True), ("cancelled", 9, BUDGET, True), ("settled", 8, 64, False)],
+    ("kind", "rules_version", "keeps_up"),
+    [("settled", 9, True), ("cancelled", 9, True), ("settled", 8, False)],
 )
-def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_version, ceiling, keeps_up):
+def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_version, keeps_up):
     """Every block enters more than the budget without new rows retires, and no empty block helps."""
-    monkeypatch.setattr(sweep, "FIRST_BUDGET", 4)
-    monkeypatch.setattr(sweep, "BUDGET", ceiling)
+    monkeypatch.setattr(sweep, "BUDGET", 64)
     world, counts = market(rules_version, retention_days=1), []
     world.checked = False
     for _ in range(8):
@@ -89,9 +89,21 @@ def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_vers
     assert (max(counts) <= 3 * counts[0]) == keeps_up, counts
 
 
+@pytest.mark.slow
+def test_sustained_cancellations_leave_a_bounded_backlog_with_the_real_budget():
+    world, counts = market(9, retention_days=1), []
+    world.checked = False
+    for _ in range(14):
+        for _ in range(8):
+            world.now_ms += 3 * HOUR_MS
+            enter(world, "cancelled", 120)
+        counts.append(world.version.count(Table.INSTRUCTIONS))
+    assert max(counts[7:]) <= 1.2 * max(counts[:7]), counts
+
+
 def test_records_that_are_no_instructions_keep_up_too(monkeypatch):
     """Python reads all crossings in each pass, and retires one at seven times the cost of a side."""
-    monkeypatch.setattr(sweep, "FIRST_BUDGET", 4)
+    monkeypatch.setattr(sweep, "BUDGET", 64)
     world, counts = market(9, retention_days=1), []
     world.checked = False
     for _ in range(12 * 8):
