@@ -228,6 +228,4 @@ def _parse_cell(name: str, parse: Callable[[Cell, bytes], Any], cell: Cell, asse
             why = "spreadsheets and programs count days from different dates"
             raise InvalidInput(f"{cell[:40]} is not a date", why=why, hint="Write it as 2027-01-06", code="bad_field")
         cell = f"{digits[:4]}-{digits[4:6]}-{digits[6:]}"
-    if name == "own_reference" and isinstance(cell, str) and cell.isspace():
-        raise InvalidInput("field own_reference is missing", code="missing_field")
     return parse(cell, asset)

@@ -81,15 +81,19 @@ def _columns_of_records(records: Sequence[Any]) -> dict[str, list[Any]]:
 def read_cells(name: str, values: Sequence[Any]) -> list[Cell]:
     """Convert a column's values. Raises InvalidInput, naming the row, for one that is inexact or has no meaning."""
     if set(map(type, values)) == {str}:
-        return list(values)
+        return [_blank_as_missing(value) for value in values]
     cells: list[Cell] = []
     try:
         for value in values:
-            cells.append(value if type(value) is str else _read_cell(name, value))
+            cells.append(_blank_as_missing(value) if type(value) is str else _read_cell(name, value))
     except InvalidInput as error:
         error.where = f"row {len(cells) + 1}"
         raise
     return cells
+
+
+def _blank_as_missing(text: str) -> str:
+    return "" if text.isspace() else text
 
 
 def _read_cell(name: str, value: Any) -> Cell:

@@ -63,10 +63,11 @@ async def test_a_row_is_the_instruction_with_the_same_values():
 async def test_a_bare_number_means_whole_units():
     async with local_cluster() as cluster:
         ledger = await market(cluster)
-        rows = [sale(1, tolerance="5"), sale(2, amount="0.00", money=None, settle_day=f"{TODAY:%Y%m%d}")]
+        rows = [sale(1, tolerance="5", reference=" "), sale(2, amount="0.00", money=None, settle_day=f"{TODAY:%Y%m%d}")]
         sent = await signed_of(ledger, [each.check() for each in await ledger.enter_sides([SHARED | x for x in rows])])
         tolerant, free = (each.transaction.operations[0] for each in sent)
         assert (tolerant.tolerance, len(free.legs), free.settle_day) == (500, 1, tolerant.settle_day)
+        assert tolerant.reference == ""
 
 
 async def test_a_bad_table_is_reported_before_anything_is_sent():
