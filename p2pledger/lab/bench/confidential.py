@@ -203,7 +203,7 @@ async def measure(
     """
     trades, prover = max(1, round(rate * seconds)), _Prover()
     legs = _prepare(prover, 2 * trades, proofs, say)
-    say(f"starting {validators} validators")
+    say(f"starting {validators} validator{'s' * (validators != 1)}")
     members, overrides = [MemberPlan(_REGULATOR, ("regulator",))], {"replay_window": 10_000_000, **(overrides or {})}
     async with Cluster(
         validators, seed=1, opening=False, index=False, members=members, overrides=overrides, network=network

@@ -97,7 +97,7 @@ async def measure(
 
     With ``restarts`` there are no trades, and all validators are killed in the middle of each action.
     """
-    say(f"starting {validators} validators")
+    say(f"starting {validators} validator{'s' * (validators != 1)}")
     async with Cluster(
         validators, seed=1, brokers=len(BROKERS), opening=False, index=has_index, ready_within_s=_PATIENCE_S,
         overrides={"replay_window": _REPLAY_WINDOW, **(overrides or {})}, network=network,

@@ -5,8 +5,9 @@ least 1 ms. An order is *late* for a figure if it left more than that tolerance 
 
 A percentile is a rank. A pause that makes k orders late also delays the receipts of about k others. Each of them raises
 the p-quantile by one rank if it would otherwise have been below it, as a share p of all orders are. So a percentile is
-stated if the latency 2kp ranks lower is within the tolerance. It is also stated if k is negligible: at most 1 % of the
-n orders, or for the median less than the square root of n, the half-width of its own 95 % confidence interval in ranks.
+stated if the latency 2kp ranks lower is within the tolerance. The median of n orders is also stated if k is less than
+the square root of n, the half-width of its own 95 % confidence interval in ranks. The 99th percentile has no such
+exemption, since a few ranks of a tail can span any latency.
 
 A rate is a count. A lag changes it only by carrying orders across the start or the end of the window, and then by at
 most the share of the window that the lag lasted. The rate is withheld if a lag of over 5 % of the window was under way
@@ -28,7 +29,6 @@ TOLERANCE: Final = 0.05
 """The share of a figure by which the generator's lag may change it."""
 RATE: Final = "committed_per_s"
 _SHARES: Final = {"p50_ms": 0.50, "p99_ms": 0.99}
-_NEGLIGIBLE_SHARE: Final = 0.01
 
 
 class Lateness:
@@ -97,7 +97,7 @@ def _can_have_moved(latencies: Histogram, lags: Histogram, share: float) -> bool
     measured_us = _percentile_us(latencies, share)
     tolerance_us = _tolerance_us(measured_us)
     late = lags.over + sum(orders for bucket, orders in lags.counts.items() if ceiling_of(bucket) > tolerance_us)
-    if late <= _NEGLIGIBLE_SHARE * count or (share == _SHARES["p50_ms"] and late < sqrt(count)):
+    if share == _SHARES["p50_ms"] and late < sqrt(count):
         return False
     lowest_rank = ceil(share * count) - ceil(2 * late * share)
     return lowest_rank < 1 or measured_us - _percentile_us(latencies, (lowest_rank - 0.5) / count) > tolerance_us

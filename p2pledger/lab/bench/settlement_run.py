@@ -202,12 +202,14 @@ class Plan:
     def check_window(self) -> None:
         """Run the checks of ``check`` that do not concern the cluster."""
         if not 0 <= self.warmup_s < self.seconds:
-            why = f"--seconds is {self.seconds:g}, and --warmup is {self.warmup_s:g}"
+            why = f"the window has {self.seconds:g} seconds, and the warm-up {self.warmup_s:g}"
             raise InvalidInput("the window must be longer than the warm-up", why=why, code="usage")
-        if self.limit_s <= 0 or self.validators < 1 or self.gateways < 1:
-            raise InvalidInput("--limit and the numbers of validators and gateways must be positive", code="usage")
-        if not isfinite(self.seconds) or not isfinite(self.limit_s):
-            raise InvalidInput("--seconds and --limit must be finite", code="usage")
+        for name, count in (("validators", self.validators), ("gateways", self.gateways)):
+            if count < 1:
+                raise InvalidInput(f"the number of {name} must be positive", code="usage")
+        for name, seconds in (("the window", self.seconds), ("the latency limit", self.limit_s)):
+            if seconds <= 0 or not isfinite(seconds):
+                raise InvalidInput(f"{name} must be a positive, finite number of seconds", code="usage")
         if all(moment < self.warmup_s for moment in moments_of(self)):
             raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
 
@@ -222,10 +224,10 @@ class Plan:
                 f"the interface fix does not support the workload {self.workload}",
                 "its session sends orders and cancellations",
             )
-            raise InvalidInput(what, why=why, hint="Add --workload orders", code="usage")
+            raise InvalidInput(what, why=why, hint="Use the workload 'orders'", code="usage")
         if not self.tries_again:
             why = "it resends transactions by itself"
-            raise InvalidInput(f"{self.through} cannot be measured with --no-retries", why=why, code="usage")
+            raise InvalidInput(f"{self.through} cannot be measured without retries", why=why, code="usage")
         if self.stages:
             raise InvalidInput(f"the latency through {self.through} cannot be split into stages", code="usage")
         if self.through == "http-drafts" and self.workload != "dvp":
@@ -233,7 +235,7 @@ class Plan:
                 f"the interface http-drafts does not support the workload {self.workload}",
                 "it drafts trades between members",
             )
-            raise InvalidInput(what, why=why, hint="Use --workload dvp", code="usage")
+            raise InvalidInput(what, why=why, hint="Use the workload 'dvp'", code="usage")
         if self.through.startswith("http"):
             require_installed()
 
@@ -378,7 +380,7 @@ async def run_plan(
     # A script finds the sample assets, as in 'cluster up'.
     options: dict[str, Any] = {"members": members, "opening": script is not None}
     options |= application_options(plan.workload, count)
-    progress.say(f"starting {plan.validators} validators")
+    progress.say(f"starting {plan.validators} validator{'s' * (plan.validators != 1)}")
     with TemporaryFolder("p2pledger-bench-", plan.disk or None) as beside:
         network = beside.path / "network.toml"
         network.write_text(plan.network, encoding="utf-8")

@@ -130,7 +130,7 @@ async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
     with TemporaryFolder("p2pledger-bench-") as beside:
         directory = beside.path / "cluster"
         directory.with_name(NETWORK_FILE).write_text(plan.network, encoding="utf-8")
-        progress.say(f"starting {plan.validators} validators")
+        progress.say(f"starting {plan.validators} validator{'s' * (plan.validators != 1)}")
         async with _cluster(plan, directory) as cluster:
             source = workload(plan.workload, plan.trades, plan.seed, money_register=BANK)
             await open_world(cluster, source.world, timeout_s=120.0)

@@ -47,7 +47,7 @@ async def played(
 ) -> AsyncIterator[PlayReport]:
     """Play the scenario, and yield its report while the cluster and the keepers still run."""
     began_s, members = time.monotonic(), [MemberPlan(name, ("regulator",)) for name in (_REGULATOR, "CBIRC")]
-    view.say(f"{_TITLE}\nstarting {validators} validators")
+    view.say(f"{_TITLE}\nstarting {validators} validator{'s' * (validators != 1)}")
     async with (
         Cluster(validators, seed=seed, directory=directory, index=True, members=members) as cluster,
         explored(cluster, view, is_wanted=explorer),

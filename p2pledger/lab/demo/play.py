@@ -172,7 +172,7 @@ async def played(
     """Play a scenario, and yield its report while the cluster and its explorer still run."""
     began_s = time.monotonic()
     view.say(f"{scenario.title}: {len(scenario.steps)} steps, seed {scenario.seed}")
-    view.say(f"starting {scenario.validators} validators")
+    view.say(f"starting {scenario.validators} validator{'s' * (scenario.validators != 1)}")
     async with (
         Cluster(
             scenario.validators,

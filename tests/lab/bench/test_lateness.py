@@ -10,7 +10,7 @@ from p2pledger.lab.bench.finality import rows_of
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.lateness import Lateness, merge_lateness, withheld_figures
 from p2pledger.lab.bench.report import page
-from p2pledger.lab.bench.tables import encode_histograms
+from p2pledger.lab.bench.tables import encode_histogram, encode_histograms
 from tests.lab.bench.sample_results import results, run
 
 ALL = ["committed_per_s", "p50_ms", "p99_ms"]
@@ -71,6 +71,23 @@ def test_a_stated_median_or_rate_is_close_to_that_of_a_punctual_generator():
 
 def test_many_late_orders_leave_a_median_whose_lower_ranks_are_equal():
     assert withheld_figures([paused(100, (3, 4), slowest_ms=10.5)]) == ["p99_ms"]
+
+
+@pytest.mark.parametrize(("pause_ms", "withheld"), [(0, []), (48, []), (198, ["p99_ms"])])
+def test_fewer_than_one_percent_of_late_orders_can_raise_the_99th_percentile(pause_ms, withheld):
+    """100 orders a second for 20 s take 186 ms each. The generator pauses once, and reads no receipts meanwhile."""
+    begin_s, end_s, limit_us = 10.001, 10.001 + pause_ms / 1000, 10_000_000
+    lateness, latencies = Lateness(0, 20, limit_us), Histogram(limit_us)
+
+    def resumed_s(at_s):
+        return end_s if begin_s <= at_s < end_s else at_s
+
+    for due_s in (number / 100 for number in range(2_000)):
+        lateness.add([due_s], resumed_s(due_s))
+        latencies.add(round(1e6 * (resumed_s(resumed_s(due_s) + 0.186) - due_s)))
+    stored = {"latencies": encode_histogram(latencies), "lateness": lateness.values(latencies)}
+    assert withheld_figures([stored]) == withheld
+    assert (latencies.milliseconds(0.99) > 1.05 * 186) == bool(withheld)
 
 
 def test_runs_and_generators_count_together():
