@@ -78,7 +78,7 @@ class Trade:
         wait_until(self.positions, expected.__eq__, timeout_s=30)
 
     def lock_both(self):
-        locked = self.seller.lock_bond()
+        locked = self.seller.lock_bond(self.secret)
         self.buyer.lock_cash(locked.height, locked.id)
 
     def wait_until(self, time_s):
@@ -102,12 +102,12 @@ def reverts(reason):
 
 def test_the_demonstration_runs(tmp_path):
     output = subprocess.check_output([sys.executable, FOLDER / "demo.py"], cwd=tmp_path, text=True)
-    assert output.splitlines() == ["the buyer got 50 bonds", "the seller got 5,012,500,000 units of the token"]
+    assert output.splitlines() == ["the buyer got 50 bonds", "the seller got 5,012.50 tokens"]
 
 
 def test_the_trade_settles_once_also_if_the_parties_restart(trade):
     trade.lock_both()
-    assert trade.seller.lock_bond().is_repeat
+    assert trade.seller.lock_bond(trade.secret).is_repeat
     with reverts("exists"):
         trade.lock_both()
     assert trade.buyer.claim_bond() is None
@@ -123,7 +123,7 @@ def test_the_trade_settles_once_also_if_the_parties_restart(trade):
 
 
 def test_the_bond_returns_if_the_buyer_walks_away(trade):
-    locked = trade.seller.lock_bond()
+    locked = trade.seller.lock_bond(trade.secret)
     with pytest.raises(trade.swap.Unsafe, match="no final lock"):
         trade.seller.claim_cash(trade.secret)
     trade.wait_until(trade.terms.bond_deadline_s + 1)
@@ -183,6 +183,15 @@ def test_the_seller_reveals_nothing_for_a_lock_with_other_terms(trade):
     for wrong in ({"locks": terms.token}, {"chain_id": 1}):
         with pytest.raises(trade.swap.Unsafe, match="another chain or contract"):
             trade.parties(replace(terms, **wrong))
+
+
+def test_the_seller_uses_only_its_own_secret(trade):
+    for secret, hashed in ((trade.secret, b"the buyer's".ljust(32)), (b"short", b"short")):
+        seller, _ = trade.parties(replace(trade.terms, secret_hash=hashlib.sha256(hashed).digest()))
+        for step in (seller.lock_bond, seller.claim_cash):
+            with pytest.raises(trade.swap.Unsafe, match="hash of the seller's secret"):
+                step(secret)
+    assert trade.positions() == trade.before
 
 
 def test_the_seller_waits_until_the_cash_lock_is_final(trade, monkeypatch):

@@ -5,6 +5,7 @@ pip install '.[ethereum]' && python examples/ethereum/demo.py
 
 import hashlib
 import secrets
+from decimal import Decimal
 
 from eth_account import Account
 from swap import Buyer, Seller, Terms, compile_contract, contract_at, send
@@ -14,6 +15,7 @@ from web3.middleware import SignAndSendRawMiddlewareBuilder
 from p2pledger import sync
 
 BOND, HOUR_S = "CND100000017@CSDC", 3_600
+TOKEN_DECIMALS = 6
 
 
 def connect_new_account(chain: EthereumTesterProvider) -> Web3:
@@ -60,7 +62,7 @@ def main() -> None:
         seller, buyer = Seller(terms, ledgers[0], wallets[0]), Buyer(terms, ledgers[1], wallets[1])
         held = buyer.ledger.holdings(terms.buyer)[BOND]
 
-        locked = seller.lock_bond()
+        locked = seller.lock_bond(secret)
         buyer.lock_cash(locked.height, locked.id)
         seller.claim_cash(secret)
         buyer.claim_bond()
@@ -68,7 +70,7 @@ def main() -> None:
 
         print("the buyer got", buyer.ledger.holdings(terms.buyer)[BOND] - held, "bonds")
         cash = contract_at(seller.web3, "token", terms.token).functions.balanceOf(terms.seller_address).call()
-        print(f"the seller got {cash:,} units of the token")
+        print(f"the seller got {Decimal(cash).scaleb(-TOKEN_DECIMALS):,.2f} tokens")
 
 
 if __name__ == "__main__":

@@ -25,6 +25,7 @@ CLAIM_MARGIN_S = 2 * 3_600
 """The time that the seller's claim gets to become final on Ethereum."""
 DEADLINE_GAP_S = 12 * 3_600
 """The time that the buyer gets to claim the bond, if the seller claims at the last moment."""
+SECRET_BYTES = 32
 OPEN = 1
 
 
@@ -104,13 +105,15 @@ class Party:
 
 
 class Seller(Party):
-    def lock_bond(self) -> Outcome:
+    def lock_bond(self, secret: bytes) -> Outcome:
         """Lock the bond, which returns by itself after its deadline. The buyer needs the outcome's height and id."""
+        self._require_secret(secret)  # Under a hash of its own, the buyer could take the bond without paying.
         once = f"swap-{self.terms.secret_hash.hex()}"
         return self.ledger.do("open_escrow", once=once, **self.terms.bond_lock).check()
 
     def claim_cash(self, secret: bytes) -> None:
         """Reveal the secret. Even a claim that fails publishes it, so all checks come first."""
+        self._require_secret(secret)  # Another one may unlock the bond of another trade.
         if self.read_cash_lock("finalized")[0] != OPEN:
             raise Unsafe("no final lock has the agreed cash")
         # A node that lags has an old block, so the local clock counts too.
@@ -118,6 +121,10 @@ class Seller(Party):
         if now_s + CLAIM_MARGIN_S > self.terms.cash_deadline_s:
             raise Unsafe("the claim could be late")
         send(self.web3, self.locks.claim(self.terms.cash_lock, secret))
+
+    def _require_secret(self, secret: bytes) -> None:
+        if len(secret) != SECRET_BYTES or hashlib.sha256(secret).digest() != self.terms.secret_hash:
+            raise Unsafe("the terms do not have the hash of the seller's secret of 32 bytes")
 
 
 class Buyer(Party):
@@ -134,7 +141,10 @@ class Buyer(Party):
         send(self.web3, self.locks.open(self.terms.cash_lock))
 
     def claim_bond(self) -> Outcome | None:
-        """Claim the bond, or return None while the secret is unknown. Repeat this until the cash is withdrawn."""
+        """Claim the bond, or return None while the secret is unknown.
+
+        Repeat this until the bond is claimed, or the cash has returned to the buyer in a final block.
+        """
         _, secret = self.read_cash_lock("latest")  # A secret stays valid even if its block is replaced.
         if hashlib.sha256(secret).digest() != self.terms.secret_hash:
             return None
