@@ -40,16 +40,25 @@ def is_well_formed(bylaw: str, text: str) -> bool:
     return bylaw not in _VERSIONS or not text or 0 < len(read_definitions(bylaw, text)) == len(_entries(text))
 
 
+def find_malformed_entry(bylaw: str, text: str) -> int:
+    """Return the position, from 1, of the first entry that is not well-formed; 1 if there is no entry at all."""
+    return next((at for at, entry in enumerate(_entries(text), 1) if not read_definitions(bylaw, entry)), 1)
+
+
 def _entries(text: str) -> list[str]:
     return re.findall(r"[^ \t\r\n]+", text)
 
 
-def find_objection(voted: Collection[Definition], used: Definition) -> str:
-    """Return why a vote excludes a definition, or an empty text. ``used`` has no hash if the gateway has no file."""
+def find_objection(voted: Collection[Definition], used: Definition, setting: str) -> str:
+    """Return why a vote excludes a definition, or an empty text.
+
+    ``used`` has no hash if the gateway has no file, which ``setting`` would name.
+    """
     if not voted or used in voted:
         return ""
     hashes = " or ".join(each.sha256[:16] for each in voted if each.version == used.version)
     if not hashes:
         return f"{used.version} is not among the rulebook's message definitions"
-    own = f"the gateway's has {used.sha256[:16]}" if used.sha256 else "the gateway has no such file"
+    missing = f"the gateway has no such file (see its setting '{setting}')"
+    own = f"the gateway's has {used.sha256[:16]}" if used.sha256 else missing
     return f"the rulebook defines {used.version} by the file with SHA-256 {hashes}, but {own}"

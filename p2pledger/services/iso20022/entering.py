@@ -212,7 +212,7 @@ class Gateway:
 
     async def _process(self, number: int, voted: Sequence[Definition], transact: Transact) -> Processed:
         message, tx_id, account = self.inbox.get(number), "", b""
-        has_place = False
+        has_place, objection = False, None
         if message.instruction and await self._has_entered(message.instruction):
             return Processed("duplicate", message)
         try:
@@ -221,9 +221,10 @@ class Gateway:
             await self._look_up([named, message.sender])
             with suppress(Rejected):
                 account = self._identifiers.account(named, "SAFE")
-            envelope.check(self.settings.schemas, voted)
+            objection = self._find_objection(message, envelope, voted)
+            envelope.check()
             if envelope.is_cancellation:
-                identifier, is_new = await self._cancel(message, read_cancellation(envelope.document))
+                identifier, is_new = await self._cancel(message, read_cancellation(envelope.document), objection)
             else:
                 request = read_request(envelope.document)
                 try:
@@ -239,9 +240,10 @@ class Gateway:
                 else:
                     account, identifier = instruct.by, instruct.id
                     has_place = bool(instruct.venue) or instruct.otc
-                    is_new = await self._enter(message, request, instruct, transact)
+                    is_new = await self._enter(message, request, instruct, transact, objection)
         except Rejected as error:
-            return Processed("queued", self.inbox.mark_failed(number, tx_id, account, error.code, str(error)))
+            reason = objection or error
+            return Processed("queued", self.inbox.mark_failed(number, tx_id, account, reason.code, str(reason)))
         message = self.inbox.mark_entered(number, tx_id, account, identifier)
         if is_new and tx_id:
             self.inbox.mark_replaced(message)
@@ -250,6 +252,19 @@ class Gateway:
             if is_new
             else Processed("duplicate", message)
         )
+
+    def _find_objection(self, message: Message, envelope: Envelope, voted: Sequence[Definition]) -> Rejected | None:
+        """Return why the present vote or schemas keep a message from being submitted, if they do.
+
+        It may still be a duplicate of one from before they changed, which must not be rejected. A message that was
+        submitted has passed them already, and its transaction may still become final.
+        """
+        try:
+            if not message.may_have_entered:
+                envelope.check(self.settings.schemas, voted)
+        except Rejected as error:
+            return error
+        return None
 
     @property
     def _identifiers(self) -> Identifiers:
@@ -277,13 +292,16 @@ class Gateway:
         """
         identifier = instruction_id(account, request.tx_id)
         origin = self.inbox.origin_of(identifier)
-        if origin is None or entered_request(self.inbox.body(origin.number)) != request:
+        is_same = entered_request(self.inbox.body(origin.number)) == request if origin else message.may_have_entered
+        if not is_same:
             return False
         await self._signers([Cancel(identifier, account)], message.sender)  # A stranger learns nothing.
         return await self._has_entered(identifier)
 
-    async def _enter(self, message: Message, request: Request, instruct: Instruct, transact: Transact) -> bool:
-        """Submit a message's instruction, and return whether it is new."""
+    async def _enter(
+        self, message: Message, request: Request, instruct: Instruct, transact: Transact, objection: Rejected | None
+    ) -> bool:
+        """Submit a message's instruction, and return whether it is new. Raises any ``objection`` instead of sending."""
         operations: list[Operation] = [instruct]
         if request.pays and instruct.legs[-1].giver != instruct.by:
             operations.append(Affirm(instruct.id, instruct.legs[-1].giver, instruct.digest))
@@ -301,6 +319,8 @@ class Gateway:
                 self.inbox.mark_correction(message.number)
             elif await self._is_there(request, instruct):
                 return False
+        if objection:
+            raise objection
         # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
         self.inbox.mark_sent(message.number, request.tx_id)
         outcome = await transact(operations, payer, keypairs)
@@ -439,8 +459,8 @@ class Gateway:
                 raise
             return False
 
-    async def _cancel(self, message: Message, request: Cancellation) -> tuple[bytes, bool]:
-        """Return the instruction of a cancellation request, and whether the request is new."""
+    async def _cancel(self, message: Message, request: Cancellation, objection: Rejected | None) -> tuple[bytes, bool]:
+        """Return the instruction of a cancellation request, and whether the request is new. See ``_enter``."""
         await self._look_up([request.account])
         account = self._identifiers.account(request.account, "SAFE")
         # The signer comes first, so that a refusal tells a stranger nothing about the instruction.
@@ -453,6 +473,8 @@ class Gateway:
             return found.line.id, False
         if why := replacement_of(found):
             raise Rejected(f"instruction {request.tx_id} cannot be cancelled", why=why, code="OTHR")
+        if objection:
+            raise objection
         self.inbox.mark_sent(message.number, "")
         outcome = await self.client.transact([Cancel(found.line.id, actor)], payer, keypairs)
         if outcome.ok:

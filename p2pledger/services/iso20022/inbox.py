@@ -32,6 +32,7 @@ MOST_BYTES: Final = 262_144
 MOST_OPEN: Final = 10_000
 _FORMAT: Final = 1
 _CORRECTION: Final = "corrects a rejected instruction"
+_SENT: Final = "it was sent to the ledger and may have entered; a retry finds out"
 _MOST_REASON: Final = 2_000
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS messages (
@@ -70,6 +71,11 @@ class Message:
     changed_ms: int
     note: str
     instruction: bytes
+
+    @property
+    def may_have_entered(self) -> bool:
+        """Whether the message was submitted, and its outcome is unknown."""
+        return self.reason == _SENT
 
 
 _SELECT: Final = f"SELECT {', '.join(field.name for field in fields(Message))} FROM messages"
@@ -179,8 +185,8 @@ class Inbox:
         """Record that a message is about to be submitted."""
         self._run(
             "UPDATE messages SET status = 'open', code = '', tx_id = ?, changed_ms = ?, instruction = x'', "
-            "reason = 'it was sent to the ledger and may have entered; a retry finds out' WHERE number = ?",
-            *(tx_id, _now_ms(), number),
+            "reason = ? WHERE number = ?",
+            *(tx_id, _now_ms(), _SENT, number),
         )
 
     def mark_entered(self, number: int, tx_id: str, account: bytes, instruction: bytes) -> Message:

@@ -176,7 +176,7 @@ def identify_schema(path: Path) -> Definition:
 def find_schema_objection(voted: Collection[Definition], message: str, folder: Path | None) -> str:
     """Return why the vote excludes a message or its schema in the folder; empty if it does not."""
     path = folder / f"{message}.xsd" if voted and folder else None
-    return find_objection(voted, Definition(message, _hash_file(path) if path and path.is_file() else ""))
+    return find_objection(voted, Definition(message, _hash_file(path) if path and path.is_file() else ""), "schemas")
 
 
 def _hash_file(path: Path) -> str:

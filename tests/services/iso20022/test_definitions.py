@@ -6,6 +6,7 @@ from hashlib import sha256
 
 import pytest
 
+from p2pledger.client.api.client import Client, TimedOut
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW
 from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.sync import Cluster
@@ -70,6 +71,38 @@ def test_only_voted_versions_and_files_pass(tmp_path):
     assert "sese.024.001.12 is not among" in refusal(office, "rejection", last_queued(office))
 
 
+@pytest.mark.slow
+def test_a_vote_rejects_nothing_that_has_entered(tmp_path, monkeypatch):
+    execute = Client.execute_intents
+
+    async def lose_outcome(self, *arguments):
+        await execute(self, *arguments)
+        raise TimedOut("no answer")
+
+    with Cluster(1, seed=7, directory=tmp_path, processes=False) as cluster:
+        office = Office(tmp_path, at_noon(cluster))
+        with monkeypatch.context() as patch:
+            patch.setattr(Client, "execute_intents", lose_outcome)
+            assert office.run("message", "in", office.file("LOST")).code
+        for name in ("RESENT", "CANCELLED"):
+            office.enter(name)
+        assert office.cancel("CANCELLED-S", "broker-1")["outcome"] == "entered"
+        (schema := tmp_path / "other.xsd").write_text(SCHEMA.format("sese.023.001.12"))
+        vote(office, cluster.nodes[0], office.run("network", "definitions", schema, has_directory=False).data, 1)
+
+        def resend(path):
+            path.write_text(path.read_text() + "\n")
+            return office.send(path)
+
+        assert office.send(office.file("LOST"))["outcome"] == "duplicate"
+        assert resend(office.file("RESENT"))["outcome"] == "duplicate"
+        assert resend(tmp_path / "cancel.xml")["outcome"] == "duplicate"
+        for line in (office.send(office.file("NEW")), office.cancel("RESENT-S", "broker-1")):
+            assert "is not among the rulebook's" in line["reason"]
+        changed = office.send(office.file("RESENT", ">RESENT<", ">OTHER<"))
+        assert changed["outcome"] == "queued"
+
+
 def last_queued(office):
     return office.lines("message", "queue")[-1]["number"]
 
@@ -81,11 +114,12 @@ def test_a_file_that_defines_no_supported_message_is_refused(tmp_path):
         ("b.xsd", "\xff"),
         ("c.xml", "<fix/>"),
         ("d.xsd", ""),
+        ("e.xml", ""),
     ):
         if text:
             (tmp_path / name).write_text(text)
         done = office.run("network", "definitions", tmp_path / name, has_directory=False)
-        assert (done.code in (2, 3), done.data, name in done.talk) == (True, "", True)
+        assert (done.code, done.data, name in done.talk) == (2, "", True)
 
 
 @pytest.mark.slow

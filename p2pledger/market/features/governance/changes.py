@@ -42,7 +42,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, Change, Question
-from p2pledger.primitives.market.definitions import is_well_formed
+from p2pledger.primitives.market.definitions import find_malformed_entry, is_well_formed
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import Effect, Role, SetPermission
 from p2pledger.primitives.names import genesis_account_id
@@ -211,7 +211,8 @@ def _make(books: Books, block: BlockContext, change: Change, is_trial: bool) -> 
         case to.SetBylaw(name, text):
             _require(is_valid_name(name), "name (printable characters)")
             if block.has(Gate.MESSAGE_DEFINITIONS):
-                _require(is_well_formed(name, text), f"{name} lists entries VERSION=SHA256")
+                entry = find_malformed_entry(name, text)
+                _require(is_well_formed(name, text), f"entry {entry} of {name} is not VERSION=SHA256")
             books.put(BylawRow, BylawRow.key(name.encode()), BylawRow(name, text) if text else None)
             _require(sum(1 for _ in books.rows(BylawRow)) <= _MOST_BYLAWS, f"at most {_MOST_BYLAWS} bylaws")
         case to.SetVotingRule():

@@ -28,7 +28,13 @@ def find_session_objection(tenant: Tenant, name: str) -> str:
     if FIX50SP2 in used and any(each.version == FIXT11 for each in voted):
         used[FIXT11] = ""
     used.update(config.definitions)
-    return "; ".join(filter(None, (find_objection(voted, Definition(*each)) for each in used.items())))
+    objections = (
+        find_objection(
+            voted, Definition(version, digest), "transport_dictionary" if version == FIXT11 else "dictionary"
+        )
+        for version, digest in used.items()
+    )
+    return "; ".join(filter(None, objections))
 
 
 async def apply_definitions(tenant: Tenant, client: Queries) -> None:

@@ -26,3 +26,8 @@ def test_a_malformed_list_is_refused_from_rules_version_9(text):
     world.rules_version = 8
     enact(world, SetBylaw(FIX_BYLAW, text))
     assert rules(world, "bylaws") == {FIX_BYLAW: {"text": text}}
+
+
+def test_a_refusal_names_the_malformed_entry():
+    change = SetBylaw(ISO20022_BYLAW, f"sese.023.001.11={A} x")
+    assert "entry 2 of iso20022_definitions" in council().refuse("bad_proposal", proposal(change), "csdc")
