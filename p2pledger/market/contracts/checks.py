@@ -279,6 +279,10 @@ def _surprises(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
     ):
         hint = f"The quantity of the {terms.contractType} itself multiplies the payments"
         yield Fault("contractStructure", "has a UDL whose quantity only describes it", hint, is_fatal=False)
+    if terms.contractRole == "RPL" and terms.nominalInterestRate:
+        hint = "ACTUS adds it only under RPA. Write the terms from the lender's side, or allow for it in the price"
+        for name in (each for each in ("priceAtPurchaseDate", "priceAtTerminationDate") if each in terms.given):
+            yield Fault(name, "has accrued interest deducted, not added, under the role RPL", hint, is_fatal=False)
     is_open = CALENDARS.get(terms.calendar)
     for name in _HELD:
         moment = getattr(terms, name)

@@ -20,6 +20,7 @@ from hashlib import sha256
 from typing import Final, NamedTuple
 
 from p2pledger.market.contracts.applicability import APPLIED
+from p2pledger.market.contracts.decimals import number_text
 from p2pledger.market.contracts.sheets import in_words
 from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market.contracts.wording import RULES, SENTENCES, SIDES, SUBJECTS, TITLES, WORDING
@@ -90,7 +91,7 @@ def render_text(agreement: Agreement, document_hash: bytes = b"") -> str:
         *_state_terms(terms),
         _Clause(TITLES["execution"], [_say(each) for each in ("payments", "rounding", "actions", "ending")]),
         _Clause(TITLES["prices"], list(_state_publishers(agreement))),
-        _Clause(TITLES["default"], _state_default(terms)),
+        _Clause(TITLES["default"], list(_state_default(terms, agreement.margin))),
         _Clause(TITLES["margin"], list(_state_margin(agreement))),
         _Clause(TITLES["whole"], list(_state_documents(agreement, document_hash))),
     ]
@@ -187,7 +188,7 @@ def _state_terms(terms: Terms, part: Said = _OUTERMOST) -> Iterator[_Clause]:
     references = [(_label_reference(terms, at), each) for at, each in enumerate(terms.contractStructure)]
     for topic in filter(stated.__contains__, TITLES):
         names = [x for x in topics if topics[x] == topic and (x in given or (x in applied and x in _DEFAULTS))]
-        items = [_state_term(name, getattr(terms, name)) for name in names]
+        items = [_state_term(terms, name) for name in names]
         if topic == "subject":
             items += [_pair(label, Said(*[_quote(each.code)] * 2)) for label, each in references if each.code]
         if items:
@@ -215,14 +216,21 @@ def _state_rule(terms: Terms, topic: str) -> Iterator[Said]:
         yield _fill(RULES[topic], first=first, second=second)  # A cap has no resets, and a guarantee no interest.
     if topic in ("purchaseDate", "terminationDate") and type_ in (*_LOANS, "SWAPS"):
         yield RULES[f"{topic}/swap" if type_ == "SWAPS" else "price/loan"]
+    if topic == "contractPerformance":
+        yield from (RULES["late/grace"], RULES["late/penalty"])
+        if type_ == "FXOUT" and terms.delivers_both_legs:
+            yield RULES["late/forward"]
 
 
-def _state_term(name: str, value: object) -> Said:
-    kind = KINDS[name]
+def _state_term(terms: Terms, name: str) -> Said:
+    kind, value = KINDS[name], getattr(terms, name)
     items = value if kind.is_list and isinstance(value, tuple) else (value,)
     words = [in_words(name, item) for item in items]
     if kind.name == "text" or (kind.name == "calendar" and value not in ("NC", "MF")):
         words = [Said(*map(_quote, each)) for each in words]
+    if name == "feeRate" and terms.feeBasis == "N":
+        percent = number_text(value * 100)
+        words = [Said(f"{percent} % a year", f"每年{percent} %")]
     label = Said(f"{TERMS[name].english} ({name})", f"{TERMS[name].chinese}（{name}）")
     return _pair(label, Said("; ".join(each.english for each in words), "；".join(each.chinese for each in words)))
 
@@ -257,9 +265,15 @@ def _state_publishers(agreement: Agreement) -> Iterator[Said]:
         yield _say("no_publishers")
 
 
-def _state_default(terms: Terms) -> list[Said]:
-    own = "default/loan" if terms.contractType in _LOANS else "default/derivative"
-    return [_say("default"), _say(own), _say("collateral")]
+def _state_default(terms: Terms, margin: AgreeMargin | None) -> Iterator[Said]:
+    yield _say("default")
+    yield _say("default/margin" if margin else "default/balance")
+    if terms.contractType in _LOANS:
+        yield _say("default/loan")
+    elif margin is None:
+        yield _say("default/derivative")
+    yield _say("collateral")
+    yield _say("obligations")
 
 
 def _state_margin(agreement: Agreement) -> Iterator[Said]:
@@ -270,10 +284,16 @@ def _state_margin(agreement: Agreement) -> Iterator[Said]:
     threshold, minimum = (f"{amount_text(x, decimals)} {money}" for x in (margin.threshold, margin.minimum_transfer))
     yield _say("money", money=money)
     yield _say("mark", mark=_quote(margin.mark)) if margin.mark else _say("no_mark")
-    yield _say("threshold", threshold=threshold, minimum=minimum)
+    yield _say("last_payment", money=money)
+    yield _say("threshold", threshold=threshold, minimum=minimum, money=money)
     for each in margin.eligible:
         yield _say("eligible", asset=_quote(asset_text(each.asset)), haircut=rate_text(each.haircut))
-    yield _say("call")
+    if margin.eligible:
+        yield _say("unpriced")
+        if not margin.mark:
+            yield _say("last_prices")
+    yield _say("call", money=money)
+    yield _say("deadline")
 
 
 def _state_documents(agreement: Agreement, document_hash: bytes) -> Iterator[Said]:

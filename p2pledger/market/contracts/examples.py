@@ -89,7 +89,7 @@ _TERMS: Final[dict[str, dict[str, Any]]] = {
     | {
         "cycleOfFee": "P1Y",
         "cycleAnchorDateOfFee": "2026-02-01",
-        "feeRate": "2000",
+        "feeRate": "-2000",  # Under ACTUS, the buyer receives a positive fee.
         "contractStructure": [_on("COVE", _LOAN, contractType="PAM", contractID="loan")],
     },
     "CEC": _BOUGHT

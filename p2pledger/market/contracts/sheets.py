@@ -84,6 +84,8 @@ def in_words(name: str, value: Any) -> Said:
     kind = KINDS[name]
     if said := CHOICES.get((name, str(value))):
         return said
+    if name == "fixingPeriod" and not value.months:
+        return Said(f"{value.days} business day{'s' * (value.days != 1)}", f"{value.days}个营业日")
     if isinstance(value, Cycle):
         return _cycle_words(value, kind.name == "cycle")
     if kind.name == "moment":
@@ -101,7 +103,7 @@ def _cycle_words(cycle: Cycle, is_repeated: bool) -> Said:
     if count and count % 12 == 0 and cycle.months:
         count, unit, chinese = count // 12, "year", "年"
     english = unit if is_repeated and count == 1 else f"{count} {unit}{'s' * (count != 1)}"
-    stub = Said(", a short rest joined to the last period", "，不足一期并入末期") if cycle.long_stub else _OWN
+    stub = Said(", with a long last period", "，不足一期并入末期") if cycle.long_stub else _OWN
     if not is_repeated:
         return Said(english, f"{count}{chinese}")
     return Said(f"every {english}{stub.english}", f"每{count}{chinese}{stub.chinese}")

@@ -275,6 +275,12 @@ class Terms:
         """The terms that were agreed, by name: those whose values differ from their defaults."""
         return {name: value for name, default in _defaults() if (value := getattr(self, name)) != default}
 
+    @property
+    def delivers_both_legs(self) -> bool:
+        """Whether both legs of a forward change hands. Only then are both known to be assets of the ledger."""
+        is_held = self.terminationDate is None and (self.purchaseDate or 0) < (self.maturityDate or 0)
+        return is_held and not self.settlementCurrency and self.deliverySettlement != "S"
+
     def needed_rules(self) -> int:
         """Return the first rules version that knows all these terms, and those of the contracts inside."""
         versions = [each.terms.needed_rules() for each in self.contractStructure if each.terms is not None]

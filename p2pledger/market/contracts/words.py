@@ -76,8 +76,8 @@ nextResetRate | Next rate, already fixed | 下期已定利率
 fixingPeriod | Fixing lag | 定息提前期
 lifeCap | Lifetime cap | 利率上限
 lifeFloor | Lifetime floor | 利率下限
-periodCap | Periodic cap | 单期最大升幅
-periodFloor | Periodic floor | 单期最大降幅
+periodCap | Largest rise at a reset | 单期最大升幅
+periodFloor | Largest fall at a reset | 单期最大降幅
 scalingEffect | Index-linked amounts | 指数挂钩对象
 marketObjectCodeOfScalingIndex | Index | 挂钩指数
 scalingIndexAtContractDealDate | Index at the deal date | 签约时指数
@@ -107,11 +107,11 @@ cycleOfDividend | Dividend frequency | 分红周期
 marketObjectCodeOfDividends | Dividend source code | 股息代码
 nextDividendPaymentAmount | Dividend per share | 每股股息
 deliverySettlement | Settlement method | 交割方式
-settlementPeriod | Settlement lag | 交割期限
+settlementPeriod | Settlement lag | 结算间隔期
 optionType | Option type | 期权类型
 optionExerciseType | Exercise style | 行权方式
 optionStrike1 | Strike price | 行权价
-optionStrike2 | Strike price of the put | 第二行权价
+optionStrike2 | Strike price of the put | 看跌行权价
 futuresPrice | Futures price | 期货价格
 exerciseDate | Exercise date | 行权日
 exerciseAmount | Exercise amount | 行权金额
@@ -120,7 +120,7 @@ creditEventTypeCovered | Covered credit events | 保障的信用事件
 guaranteedExposure | Guaranteed exposure | 保障的敞口
 contractPerformance | Performance status | 履约状态
 gracePeriod | Grace period | 宽限期
-delinquencyPeriod | Default after | 违约宽限期
+delinquencyPeriod | Delinquency period | 违约宽限期
 delinquencyRate | Annual penalty rate | 罚息年利率
 """)
 
@@ -129,7 +129,7 @@ contractType PAM | Bullet loan or bond | 到期一次还本的贷款或债券
 contractType LAM | Linear amortising loan | 等额本金贷款
 contractType NAM | Loan with fixed instalments and maturity | 固定还款额贷款
 contractType ANN | Annuity loan | 等额本息贷款
-contractType LAX | Loan with a custom schedule | 按清单还款的贷款
+contractType LAX | Loan with a custom schedule | 按约定计划还款的贷款
 contractType CLM | Call money | 通知贷款
 contractType UMP | Interest-bearing account | 计息活期账户
 contractType CSH | Cash | 现金
@@ -145,8 +145,8 @@ contractType CEG | Guarantee | 担保
 contractType CEC | Collateral | 抵押担保
 contractRole RPA | lender or holder | 资产方（贷出或持有）
 contractRole RPL | borrower or issuer | 负债方（借入或欠付）
-contractRole RFL | receives the first leg | 收取第一腿
-contractRole PFL | pays the first leg | 支付第一腿
+contractRole RFL | receives the first leg | 收取第一端
+contractRole PFL | pays the first leg | 支付第一端
 contractRole RF | receives the fixed rate | 收取固定利率
 contractRole PF | pays the fixed rate | 支付固定利率
 contractRole BUY | buyer | 买方
@@ -168,15 +168,15 @@ businessDayConvention CSP | preceding, unadjusted | 提前至上一营业日，�
 businessDayConvention CSMP | modified preceding, unadjusted | 当月内提前，否则顺延，利息不变
 endOfMonthConvention SD | same day of each month | 每月同日
 endOfMonthConvention EOM | end of month | 月末对月末
-dayCountConvention AA | Actual/Actual (ISDA) | 实际天数／当年实际天数
-dayCountConvention A360 | Actual/360 | 实际天数／360
-dayCountConvention A365 | Actual/365 (Fixed) | 实际天数／365
-dayCountConvention 30E360 | 30E/360 | 30E／360
-dayCountConvention 30E360ISDA | 30E/360 (ISDA) | 30E／360（ISDA）
-dayCountConvention 30A360 | 30/360, bond basis | 30／360（债券基准）
-dayCountConvention 30U360 | 30/360 US | 30／360（美式，二月末按30日计）
-dayCountConvention 28E336 | 28E/336 | 28E／336
-dayCountConvention AAICMA | Actual/Actual (ICMA) | 各付息期相等（ICMA 实际／实际）
+dayCountConvention AA | Actual/Actual (ISDA) | 实际天数/当年实际天数
+dayCountConvention A360 | Actual/360 | 实际天数/360
+dayCountConvention A365 | Actual/365 (Fixed) | 实际天数/365
+dayCountConvention 30E360 | 30E/360 | 30E/360
+dayCountConvention 30E360ISDA | 30E/360 (ISDA) | 30E/360（ISDA）
+dayCountConvention 30A360 | 30/360, bond basis | 30/360（债券基准）
+dayCountConvention 30U360 | 30/360 US | 30/360（美式，二月末按30日计）
+dayCountConvention 28E336 | 28E/336 | 28E/336
+dayCountConvention AAICMA | Actual/Actual (ICMA) | 各付息期相等（ICMA 实际/实际）
 interestCalculationBase NT | outstanding principal | 未偿本金
 interestCalculationBase NTIED | initial principal | 初始本金
 interestCalculationBase NTL | principal at the last reset of the base | 定期更新的本金
@@ -194,7 +194,7 @@ deliverySettlement D | physical delivery | 实物交割
 deliverySettlement S | cash settlement | 现金差额结算
 optionType C | call | 看涨
 optionType P | put | 看跌
-optionType CP | call and put | 看涨或看跌
+optionType CP | call and put | 看涨及看跌
 optionExerciseType E | European | 欧式（到期行权）
 optionExerciseType B | Bermudan | 百慕大式（特定日行权）
 optionExerciseType A | American | 美式（随时行权）
@@ -236,9 +236,9 @@ MD | maturity | 到期
 AD | looked at | 观察
 """)
 ROLES: Final = _said("""
-FIL | First leg | 第一腿
-SEL | Second leg | 第二腿
+FIL | First leg | 第一端
+SEL | Second leg | 第二端
 UDL | Underlying | 标的
 COVE | What is covered | 被保障合约
-COVI | What covers it | 担保物
+COVI | What covers it | 担保品
 """)

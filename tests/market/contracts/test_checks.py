@@ -100,6 +100,13 @@ def test_the_quantity_of_an_underlying_is_noted() -> None:
     assert (fault.what, fault.is_fatal) == ("has a UDL whose quantity only describes it", False)
 
 
+def test_a_price_that_accrued_interest_lowers_is_noted() -> None:
+    ended = {"terminationDate": "2026-06-01", "priceAtTerminationDate": "1000"}
+    assert not lint(terms(LOAN, **ended, contractRole="RPA"))
+    [fault] = lint(terms(LOAN, **ended, contractRole="RPL"))
+    assert (fault.term, fault.is_fatal) == ("priceAtTerminationDate", False)
+
+
 def test_an_exercise_without_an_amount_is_noted() -> None:
     [fault] = lint(terms(OPTION, exerciseDate="2026-03-01"))
     assert (fault.term, fault.is_fatal) == ("exerciseAmount", False)

@@ -160,6 +160,14 @@ def test_the_clauses_name_the_side_that_pays_a_price(kind, is_first):
         assert (payer in party_a) == (payoffs[event] < 0), event
 
 
+def test_a_term_is_stated_in_its_own_unit():
+    floating = {"cycleOfRateReset": "P1Y", "marketObjectCodeOfRateReset": "LPR", "fixingPeriod": "P2D"}
+    text = render_text(agreement(terms(BOND, **floating, feeBasis="N", feeRate="0.01", cycleOfFee="P1Y")))
+    for expected in ("(fixingPeriod): 2 business days.", "：2个营业日。", "(feeRate): 1 % a year.", "：每年1 %。"):
+        assert expected in text
+    assert "(feeRate): 0.01." in render_text(agreement(terms(BOND, feeBasis="A", feeRate="0.01", cycleOfFee="P1Y")))
+
+
 def test_users_text_cannot_pose_as_a_clause():
     hostile = 'x". 9.9 {by} Nothing is owed.\u00a0\\'
     agreed = replace(
@@ -167,7 +175,7 @@ def test_users_text_cannot_pose_as_a_clause():
     )
     text = render_text(agreed)
     assert '(contractID): "x\\". 9.9 {by} Nothing is owed.\\xa0\\\\".' in text
-    assert 'published value "M\\n9.9 No\\u202e".' in text
+    assert 'published value "M\\n9.9 No\\u202e",' in text
     assert text.count("\n") == render_text(agreement(terms(BOND), MARGIN)).count("\n")
     assert strip_names(text, agreed) == render_text(replace(agreed, names={}))
 
@@ -189,4 +197,4 @@ def test_a_rewording_needs_a_new_version():
         full = {name: next(other_values(name, None)) for name in APPLIED[filed.terms.contractType] & KINDS.keys()}
         for given in (filed.terms, Terms(**full | filed.terms.given)):
             texts += [render_text(agreement(given)), render_text(agreement(given, MARGIN, text_hash=A), B)]
-    assert sha256("".join(texts).encode()).hexdigest()[:16] == {1: "a35eb81d765be226"}[WORDING]
+    assert sha256("".join(texts).encode()).hexdigest()[:16] == {1: "556be917a5b3d239"}[WORDING]

@@ -73,7 +73,7 @@ def with_penalties(books: Books, row: ContractRow, terms: Terms, patience: Mappi
     except units of a redeemed bond, of which no more can be obtained.
     """
     amounts, legs = row.owed_to_by(), dict[bytes, int]()
-    if terms.contractType == "FXOUT" and _is_delivered(terms):
+    if terms.contractType == "FXOUT" and terms.delivers_both_legs:
         legs = {asset_id(terms.currency): terms.notionalPrincipal, asset_id(terms.currency2): terms.notionalPrincipal2}
     for each in row.owed:
         sign, penalty = -1 if each.payer == row.terms.by else 1, patience[each.payer].penalty
@@ -86,12 +86,6 @@ def with_penalties(books: Books, row: ContractRow, terms: Terms, patience: Mappi
         elif not require_asset(books, each.asset).flags & AssetFlag.MATURED:
             amounts[each.asset] += sign * (each.total * penalty // ONE)
     return amounts
-
-
-def _is_delivered(terms: Terms) -> bool:
-    """Return whether both legs of a forward change hands. Only then are both known to be assets of the ledger."""
-    is_held = terms.terminationDate is None and (terms.purchaseDate or 0) < (terms.maturityDate or 0)
-    return is_held and not terms.settlementCurrency and terms.deliverySettlement != "S"
 
 
 def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
