@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.client.api.posted import PostedDraft
     from p2pledger.client.api.program_results import ProgramFailed
+    from p2pledger.client.api.routes import Route, RouteOutcome, RouteStep
     from p2pledger.client.api.tracking import TrackedTransaction, track_transactions
     from p2pledger.client.api.upgrade_risks import accept_risk
     from p2pledger.client.confidential.audit import audit_pool
@@ -115,6 +116,9 @@ __all__ = [
     "Refused",
     "Release",
     "RequestFailed",
+    "Route",
+    "RouteOutcome",
+    "RouteStep",
     "SetPolicy",
     "SignedTransaction",
     "SignerFailed",
@@ -157,6 +161,9 @@ _HOMES = {
     "Pkcs11Token": "p2pledger.engine.signers.hardware",
     "PartlyDone": "p2pledger.client.api.bulk",
     "PostedDraft": "p2pledger.client.api.posted",
+    "Route": "p2pledger.client.api.routes",
+    "RouteOutcome": "p2pledger.client.api.routes",
+    "RouteStep": "p2pledger.client.api.routes",
     "Event": "p2pledger.client.api.events",
     "Execution": "p2pledger.client.api.executions",
     "Genesis": "p2pledger.primitives.chain.genesis",

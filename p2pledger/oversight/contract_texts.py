@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from difflib import unified_diff
@@ -14,16 +15,18 @@ from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import resolve_identifier
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.contracts.clauses import Agreement, hash_text, normalise_text, read_head, render_text, strip_names
+from p2pledger.market.contracts.reading import contracts_in, read_contract
 from p2pledger.market.contracts.wording import WORDING
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
+from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.contract_texts import ContractTexts
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Operation, operation_name
 
-__all__ = ["ContractText", "TextCheck", "check_contract_text", "write_contract_text"]
+__all__ = ["ContractText", "TextCheck", "check_contract_text", "encode_terms", "write_contract_text"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +42,8 @@ class TextCheck:
     """The result of checking a text. ``fault`` says why it fails, and is empty if it passes.
 
     ``covers`` is contract or margin. ``document_hash`` is the SHA-256 of the document that the text names, or empty.
-    ``notes`` say what was not checked, or has changed since. ``differences`` has the lines that are only in the text
-    (``+``), or only in the standard clauses (``-``).
+    ``notes`` say what was not checked, has changed since, or is in a draft besides. ``differences`` has the lines that
+    are only in the text (``+``), or only in the standard clauses (``-``).
     """
 
     fault: str
@@ -78,8 +81,8 @@ async def fetch_agreements(client: Queries, contract: str | bytes) -> list[Agree
 async def find_agreements(client: Queries, operations: Sequence[Operation]) -> list[Agreement]:
     """Return the contracts and margin agreements that these operations would make."""
     network_id = client.genesis.network_id
-    new = {each.id: Agreement(network_id, each) for each in operations if isinstance(each, AgreeContract)}
-    found = list(new.values())
+    found = [Agreement(network_id, each) for each in operations if isinstance(each, AgreeContract)]
+    new = {each.contract.id: each for each in found}
     for each in operations:
         if isinstance(each, AgreeMargin):
             plain = new.get(each.contract) or (await fetch_agreements(client, each.contract))[0]
@@ -88,13 +91,18 @@ async def find_agreements(client: Queries, operations: Sequence[Operation]) -> l
 
 
 async def check_text(
-    client: Queries, agreements: Sequence[Agreement], data: bytes, document_hash: bytes = b"", *, is_draft: bool = False
+    client: Queries,
+    agreements: Sequence[Agreement],
+    data: bytes,
+    document_hash: bytes = b"",
+    *,
+    draft: Sequence[Operation] = (),
 ) -> TextCheck:
     """Check a saved text, and the hash of its document if given.
 
     A signed text outlives its wording and its parties' names. A draft's text fails unless it can be checked in full.
+    ``draft`` has all operations of the draft that would make the agreements.
     """
-
     try:
         text = normalise_text(data)
     except UnicodeDecodeError:
@@ -111,7 +119,7 @@ async def check_text(
     if any(each.terms_hash != terms_hash for each in signed):
         return TextCheck("its hash is signed, but it was written for other terms", digest.hex())
     agreement, faults, notes = signed[0], list[str](), list[str]()
-    doubts, differences = faults if is_draft else notes, tuple[str, ...]()
+    doubts, differences = faults if draft else notes, tuple[str, ...]()
     if wording != WORDING:
         doubts.append(f"this release lacks wording {wording}, so only the hashes were checked, not the clauses")
     elif (standard := await _render(client, agreement, named)) != text:
@@ -125,10 +133,50 @@ async def check_text(
         faults.append("it names another document" if named else "it names no document")
     elif named and not document_hash:
         notes.append("the document that it names was not given, and so not checked")
-    if agreement.margin is None and any(each.margin and each.contract == agreement.contract for each in agreements):
+    if draft:
+        others = [each for each in agreements if each is not agreement]
+        faults += _find_uncovered(agreement, others)
+        notes += _list_further_operations(agreement, draft)
+    elif agreement.margin is None and any(each.margin and each.contract == agreement.contract for each in agreements):
         notes.append("a later margin agreement has its own text")
     covers = "contract" if agreement.margin is None else "margin"
     return TextCheck("; ".join(faults), digest.hex(), covers, named.hex(), tuple(notes), differences)
+
+
+async def check_draft_text(
+    client: Queries, operations: Sequence[Operation], data: bytes, document_hash: bytes = b""
+) -> TextCheck:
+    """Check a saved text against all operations that a signer is asked to agree to."""
+    return await check_text(client, await find_agreements(client, operations), data, document_hash, draft=operations)
+
+
+def _find_uncovered(checked: Agreement, others: Sequence[Agreement]) -> list[str]:
+    """Return the faults of a draft whose other agreements repeat or replace the checked one, or have no text."""
+    faults = []
+    for other in others:
+        is_same_contract = other.contract.id == checked.contract.id
+        if other.margin and checked.margin and is_same_contract:
+            faults.append("the draft has a second margin agreement for this contract")
+        elif other.terms_hash == checked.terms_hash or (is_same_contract and other.contract != checked.contract):
+            faults.append("the draft agrees on this contract more than once")
+        elif not other.text_hash and not (is_same_contract and checked.margin):  # A margin's text restates it.
+            faults.append("the draft has another agreement, without a text")
+    return list(dict.fromkeys(faults))
+
+
+def _list_further_operations(checked: Agreement, draft: Sequence[Operation]) -> list[str]:
+    """Return a note on the operations that the text does not cover, except those that only carry the others."""
+    posted = {each.id for each in draft if isinstance(each, PostDraft)}
+    covered = [checked.margin] if checked.margin and checked.contract.text_hash else [checked.margin, checked.contract]
+    counts = Counter(
+        operation_name(type(each))
+        for each in draft
+        if each not in covered
+        and not isinstance(each, PostDraft | ExecuteDraft)
+        and not (isinstance(each, SignDraft) and each.draft in posted)
+    )
+    listed = ", ".join(f"{count:,} {name}" for name, count in counts.items())
+    return [f"the draft also has operations that this text does not cover: {listed}"] if counts else []
 
 
 async def _render(client: Queries, agreement: Agreement, document_hash: bytes) -> str:
@@ -147,11 +195,23 @@ async def _render(client: Queries, agreement: Agreement, document_hash: bytes) -
     try:
         return render_text(replace(agreement, names=names, decimals=decimals), document_hash)
     except PeerFault as error:  # Only the ledger validates the bytes of terms.
-        raise InvalidInput(error.what, why=error.why, code="bad_terms") from None
+        raise InvalidInput(error.what, why=error.why, hint="Make them with encode_terms", code="bad_terms") from None
 
 
 def _hash_document(document: bytes | None) -> bytes:
     return b"" if document is None else sha256(document).digest()
+
+
+def encode_terms(data: bytes) -> bytes:
+    """Return the field ``terms`` of ``agree_contract``, given the content of a JSON file with one contract.
+
+    Raises InvalidInput if the file has several, or an invalid term.
+    """
+    found = contracts_in(data, "the terms")
+    if len(found) != 1:
+        raise InvalidInput(f"the file holds {len(found):,} contracts", hint="Give one at a time", code="usage")
+    [(name, given)] = found.items()
+    return read_contract(name, given, "the terms").terms.encode()
 
 
 async def write_contract_text(ledger: Ledger, operation: Operation, *, document: bytes | None = None) -> ContractText:
@@ -172,4 +232,4 @@ async def check_contract_text(
     client, digest = ledger.client, _hash_document(document)
     if isinstance(contract, str | bytes):
         return await check_text(client, await fetch_agreements(client, contract), text, digest)
-    return await check_text(client, await find_agreements(client, contract), text, digest, is_draft=True)
+    return await check_draft_text(client, contract, text, digest)

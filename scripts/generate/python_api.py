@@ -43,7 +43,8 @@ PUBLIC_MODULES: tuple[str, ...] = (
 PYTHON_GROUPS = {
     "ledger": (
         "Ledger",
-        "connect Ledger Outcome allow_stale Staleness accept_risk track_transactions TrackedTransaction",
+        """connect Ledger Outcome Route RouteStep RouteOutcome allow_stale Staleness accept_risk track_transactions
+        TrackedTransaction""",
     ),
     "cluster": ("Clusters and nodes", "Cluster MemberPlan Parameters run_node Node Genesis"),
     "events": ("Events", "Event Moved Changed Execution"),

@@ -350,3 +350,23 @@ def test_a_draft_is_in_one_request_only(cluster, clerks, tmp_path):
         assert clerks[0]("account", "approval", "approve", second.id.hex())["status"] == "executed"
         with pytest.raises(Refused, match=f"step 1 is already executed in {second.id.hex()[:16]}"):
             ben.request_approval([rent, payment(2)])
+
+
+@pytest.mark.slow
+def test_a_repeat_returns_the_executed_request_whose_subject_has_ended(cluster, clerks, tmp_path):
+    ann, ben = clerks
+    terms = {"gives": CASH, "gives_amount": 1, "takes": "CND100000017@CSDC", "takes_amount": 1, "lots": 1}
+    offers = []
+    with sync.connect(tmp_path / "ann") as ledger:
+        for _ in range(2):
+            offer = cluster.ledger().do("place_offer", by="broker-2", **terms, expires_ms="1h").check().made
+            offers.append(offer[:12])
+        words = "market", "offer", "take", "--offer", offers[0], "--by", "broker-1", "--lots", 1, "--for-approval"
+        step = "take_offer", {"offer": offers[1], "by": "broker-1", "lots": 1}
+
+        def request():
+            return [ann(*words, "--once", "A")["id"], ledger.request_approval([step], once="B").id.hex()]
+
+        firsts = request()
+        assert [ben("account", "approval", "approve", each)["status"] for each in firsts] == ["executed"] * 2
+        assert request() == firsts

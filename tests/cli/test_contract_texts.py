@@ -2,18 +2,19 @@
 
 import json
 from contextlib import suppress
+from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
-from p2pledger import P2PLedgerError, connect
+from p2pledger import P2PLedgerError, connect, sync
 from p2pledger.market.contracts.clauses import hash_text
-from p2pledger.market.contracts.terms import Terms
-from p2pledger.oversight.contract_texts import check_contract_text, write_contract_text
+from p2pledger.oversight.contract_texts import check_contract_text, encode_terms, write_contract_text
 from p2pledger.primitives.market.changes import SetBylaw, SetParameter
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW
 from tests.access.investors import CASH, investor_network
+from tests.cli.test_approvals import hire_clerks
 from tests.cluster.loans import loan
 from tests.polling import wait_until
 
@@ -41,7 +42,7 @@ def test_a_file_of_terms_is_printed_as_clauses(p2pledger, tmp_path):
 @pytest.mark.slow
 async def test_an_edited_text_fails_and_a_later_wording_passes_with_a_note(ledger):
     document = b"%PDF master agreement"
-    fields = {"by": "broker-1", "other": "broker-2", "terms": Terms.read(loan()).encode()}
+    fields = {"by": "broker-1", "other": "broker-2", "terms": encode_terms(json.dumps(loan()).encode())}
     built = await write_contract_text(ledger, await ledger.operation("agree_contract", **fields), document=document)
     assert built.hash == sha256(built.text.encode()).digest()
 
@@ -65,6 +66,55 @@ async def test_an_edited_text_fails_and_a_later_wording_passes_with_a_note(ledge
     plain = (await ledger.do("agree_contract", **fields)).check().made
     assert (await check_contract_text(ledger, plain, built.text.encode())).fault == "no text is signed with these terms"
     (await ledger.do("end_contract", contract=plain)).check()
+
+
+@pytest.mark.slow
+async def test_a_draft_that_goes_beyond_its_text_fails_or_is_noted(ledger):
+    async def with_text(operation):
+        built = await write_contract_text(ledger, operation)
+        return replace(operation, text_hash=built.hash), built.text.encode()
+
+    async def check(text, *operations):
+        found = await check_contract_text(ledger, operations, text)
+        return found.fault or [note.rpartition(": ")[2] for note in found.notes]
+
+    terms = encode_terms(json.dumps(loan()).encode())
+    plain = await ledger.operation("agree_contract", by="broker-1", other="broker-2", terms=terms)
+    contract, text = await with_text(plain)
+    other = replace(plain, salt=bytes(16), greatest_age=1)
+    transfer = await ledger.operation("transfer", source="broker-2", target="broker-1", asset=CASH, amount=1)
+    assert await check(text, contract) == []
+    assert await check(text, contract, transfer, (await with_text(other))[0]) == ["1 transfer, 1 agree_contract"]
+    assert "without a text" in await check(text, contract, other)
+    same_identifier = (await with_text(replace(plain, greatest_age=1)))[0]
+    for again in (contract, replace(contract, salt=bytes(16)), replace(plain, salt=bytes(16)), same_identifier):
+        assert "more than once" in await check(text, again, contract)
+
+    (await ledger.client.transact([contract], *await ledger.signing([contract]))).check()
+    margin = await ledger.operation("agree_margin", contract=contract.id.hex(), money=CASH, threshold=2_000_000)
+    margin, text = await with_text(margin)
+    assert await check(text, margin) == []
+    assert await check(text, contract, margin) == ["1 agree_contract"]
+    assert "second margin" in await check(text, margin, replace(margin, threshold=0, text_hash=bytes([1]) * 32))
+    (await ledger.do("end_contract", contract=contract.id.hex())).check()
+
+
+@pytest.mark.slow
+def test_a_colleague_checks_the_text_of_a_request_for_approval(p2pledger, tmp_path):
+    (terms := tmp_path / "loan.json").write_text(json.dumps(loan()))
+    text, ben = tmp_path / "loan.txt", ("--json", "-d", tmp_path / "ben")
+    with sync.Cluster(1, seed=7, processes=False) as cluster:
+        hire_clerks(cluster, tmp_path)
+        words = "contract", "agree", terms, "--by", "broker-1", "--with", "broker-2", "--write-text", text
+        request = p2pledger(*words, "--for-approval", "--json", "-d", tmp_path / "ann").values["id"]
+        for name in (request, request[:10]):
+            done = p2pledger("contract", "check", text, "--draft", name, *ben)
+            assert (done.code, done.values.get("notes")) == (0, []), done
+        assert "no posted draft or request" in str(p2pledger("contract", "check", text, "--draft", "0" * 64, *ben))
+        p2pledger("account", "approval", "approve", request, *ben)
+        assert "the request is executed" in str(p2pledger("contract", "check", text, "--draft", request, *ben))
+        [posted] = cluster.ledger("broker-2").drafts("broker-2")
+        assert p2pledger("contract", "check", text, "--draft", posted.id.hex()[:10], *ben).values["ok"]
 
 
 @pytest.mark.slow
@@ -114,6 +164,8 @@ def test_a_text_is_checked_before_signing_and_after_retirement(network, tmp_path
     assert (stranger.code != 0, stranger.data) == (True, "")
 
     margin = "contract", "agree-margin", "--contract", "L-1", "--money", CASH, "--threshold"
+    assert "Add --write-text" in network.command(*margin, "5.50", "--draft", "bare.draft", *ida).talk
+    assert not Path("bare.draft").exists()
     sign(*margin, "5.50", text="first.txt")
     height = network.admin.read_barrier()
     sign(*margin, "7", text="second.txt")

@@ -5,6 +5,7 @@ import json
 import shutil
 from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 
 import pytest
 
@@ -15,6 +16,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.routes import RouteLine, RouteLines
+from tests.cli.test_approvals import hire_clerks
 
 CNY, EUR, USD = "CNY@ICBC", "EUR@ICBC", "USD@ICBC"
 PAYMENT = "broker-1", "broker-2", USD
@@ -84,6 +86,37 @@ def test_the_library_pays_its_quote_once_and_an_old_quote_not_at_all(folder):
         second = asyncio.run(pay("B")).check()
         assert asyncio.run(pay("B")).id == second.id  # No offer is left.
         assert (held - ledger.holdings("broker-1")[CNY], ledger.holdings("broker-2")[USD]) == (720 + 730, 200)
+
+
+@pytest.mark.parametrize("option", [("--draft", "pay.draft"), ("--for-approval",), ("--simulate",)])
+def test_a_quote_refuses_the_options_of_a_payment(p2pledger, option):
+    done = p2pledger("market", "offer", "pay", *PAYMENT, 1, "--source", CNY, "--quote", *option)
+    assert (done.code, "--quote cannot be used with" in done.talk) == (2, True)
+
+
+@pytest.mark.slow
+def test_a_payment_under_four_eyes_is_requested_once(p2pledger, tmp_path):
+    with sync.Cluster(1, seed=7, processes=False) as cluster:
+        ledger = cluster.ledger("ICBC")
+        ledger.market.define(asset=USD, kind="money", decimals=2, issuer="ICBC", name="Dollar").check()
+        ledger.market.issue(asset=USD, target="broker-3", amount=400).check()
+        terms = {"by": "broker-3", "gives": USD, "gives_amount": 10, "takes": CNY, "lots": 1, "expires_ms": "1h"}
+        ledger.all_of([("place_offer", {**terms, "takes_amount": 70 + number}) for number in range(40)]).check()
+        hire_clerks(cluster, tmp_path)
+        options = "--source", CNY, "--at-most", 9_000, "--for-approval", "--json", "-d", tmp_path / "ann"
+        pay = partial(p2pledger, "market", "offer", "pay", *options, *PAYMENT[:2])
+
+        assert "takes 33 offers, but a request for approval holds 32" in str(pay(USD, 330))
+        assert "a route to a security cannot wait" in str(pay("CND100000017@CSDC", 1))
+        for amount, key in ((80, "another route is left"), (320, "no route is left")):
+            first = pay(USD, amount, "--once", key).values["id"]
+            approved = p2pledger("account", "approval", "approve", first, "--json", "-d", tmp_path / "ben")
+            assert approved.values["status"] == "executed"
+            repeat = pay(USD, amount, "--once", key)
+            assert (repeat.code, repeat.values.get("id")) == (0, first), repeat
+            if amount == 80:
+                assert "name_reused" in str(pay(USD, 10, "--once", key))
+        assert ledger.holdings("broker-2")[USD] == 400
 
 
 async def test_a_node_cannot_make_the_payer_spend_more_or_other_money():

@@ -61,7 +61,7 @@ def _send(
 
     if sending.for_approval:
         request_approval(
-            remote, build, sending.node, sending.timeout, sending.as_json, once=sending.once, content=request
+            remote, build, sending.node, sending.timeout, sending.as_json, by=who, once=sending.once, content=request
         )
         return
 

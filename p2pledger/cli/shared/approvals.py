@@ -12,6 +12,7 @@ from p2pledger.cli.output import emit, say
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.risks import warn
 from p2pledger.cli.shared.views import plain_of
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
@@ -47,16 +48,36 @@ def request_approval(
     node: str,
     timeout_s: float,
     as_json: bool,
+    *,
+    by: str = "",
     **terms: Any,
 ) -> None:
-    """Post and print a request for the steps that ``build`` returns. ``terms`` go to ``ApprovalQueue.prepare``."""
+    """Post and print a request for the steps that ``build`` returns. ``terms`` go to ``ApprovalQueue.prepare``.
+
+    If the steps cannot be built any more, the command may be a repeat of an executed request of the account ``by``.
+    """
     import time
 
     async def prepare(queue: ApprovalQueue) -> ApprovalRequest:
         queue.warn = warn
-        return await queue.prepare(await build(queue.client), time.time_ns() // 1_000_000 + remote.ahead_ms(), **terms)
+        try:
+            steps = await build(queue.client)
+        except InvalidInput:
+            if first := await queue.find_repeated(by, terms.get("once", ""), terms.get("content", b"")):
+                return first
+            raise
+        return await queue.prepare(steps, time.time_ns() // 1_000_000 + remote.ahead_ms(), **terms)
 
     print_request(with_queue(remote, node, timeout_s, prepare), as_json)
+
+
+async def find_repeated_request(
+    client: Client, remote: RemoteNetwork, once: str, content: bytes, by: str
+) -> ApprovalRequest | None:
+    """Return the request that an account has already made for this call under the key ``once``, if any."""
+    from p2pledger.client.api.approvals import ApprovalQueue
+
+    return await ApprovalQueue(client, (), await known_names(client, remote)).find_repeated(by, once, content)
 
 
 def print_request(request: ApprovalRequest, as_json: bool, *, steps: bool = True) -> None:

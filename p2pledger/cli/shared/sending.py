@@ -73,6 +73,8 @@ class Sending(Target):
         signers: Sequence[str],
         assets: Sequence[bytes],
         operations: Callable[[dict[bytes, int]], Sequence[Operation]],
+        *,
+        call_digest: bytes = b"",
         **more: Any,
     ) -> Ending | None:
         """Call ``send`` with these options, or request approval."""
@@ -82,7 +84,7 @@ class Sending(Target):
             return [operations(await decimals_of(client, assets))]
 
         if self.for_approval:
-            request_approval(remote, build, self.node, self.timeout, self.as_json, once=self.once)
+            request_approval(remote, build, self.node, self.timeout, self.as_json, once=self.once, content=call_digest)
             return None
         return send(
             remote,
@@ -96,6 +98,7 @@ class Sending(Target):
             self.as_json,
             self.draft,
             self.once,
+            call_digest=call_digest,
             **more,
         )
 

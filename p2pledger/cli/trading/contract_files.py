@@ -525,12 +525,12 @@ def print_flows(name: str, terms: Terms, events: Iterable[Event]) -> None:
     print(table(("day", "event", "amount", "", "left"), rows, right=("amount", "left")), end="\n\n")
 
 
-def read_terms(file: Path) -> Terms:
+def read_terms(file: Path, hint: str = "Agree on one at a time") -> Terms:
     """Return the terms of a file's only contract. Contradictions are reported before anybody signs."""
     from p2pledger.market.contracts.checks import faults_of
     from p2pledger.primitives.errors import InvalidInput
 
-    terms = only_contract(file, "Agree on one at a time").terms
+    terms = only_contract(file, hint).terms
     for fault in faults_of(terms):
         if fault.is_fatal:
             raise InvalidInput(f"{fault.term} {fault.what}", where=str(file), hint=fault.hint, code="bad_terms")

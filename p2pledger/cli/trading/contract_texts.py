@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict, replace
+from functools import partial
 from hashlib import file_digest
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
@@ -69,6 +70,23 @@ async def with_text(client: Queries, operation: _Agreeing, path: Path | None, do
     return replace(operation, text_hash=built.hash)
 
 
+async def require_text_if_needed(client: Queries, operation: _Agreeing) -> _Agreeing:
+    """Refuse an ``agree_margin`` without a text now, if the ledger would refuse it only at its last signature."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+    from p2pledger.oversight.contract_texts import fetch_agreements
+    from p2pledger.primitives.market.contracts import AgreeMargin
+
+    assert isinstance(operation, AgreeMargin)
+    try:
+        signed = [] if operation.text_hash else await fetch_agreements(client, operation.contract)
+    except RequestFailed:  # The node's release has no texts, or the ledger will report the contract itself.
+        return operation
+    if any(each.text_hash for each in signed):
+        what = "the contract has a text, so its margin agreement needs one"
+        raise InvalidInput(what, hint="Add --write-text FILE", code="bad_contract")
+    return operation
+
+
 @command
 def text(file: FileArgument) -> None:
     """Print a contract's terms as numbered clauses, in English and Chinese. They are no legal advice.
@@ -80,7 +98,7 @@ def text(file: FileArgument) -> None:
     """
     from p2pledger.market.contracts.clauses import render_terms
 
-    print(render_terms(read_terms(file)), end="")
+    print(render_terms(read_terms(file, "Print one at a time")), end="")
 
 
 @command
@@ -90,7 +108,10 @@ def check(
         str, typer.Option("--contract", metavar="ID", help="Its contractID, identifier or a unique prefix.")
     ] = "",
     draft: Annotated[
-        str, typer.Option("--draft", metavar="FILE|ID", help="Check against a draft's file or a posted draft instead.")
+        str,
+        typer.Option(
+            "--draft", metavar="FILE|ID", help="Check against a draft's file, a posted draft or a request for approval."
+        ),
     ] = "",
     document: DocumentOption = None,
     *,
@@ -102,7 +123,7 @@ def check(
     Example: p2pledger contract check loan.txt --contract LOAN-1 --document master.pdf
     """
     from p2pledger.engine.storage.files import read_input
-    from p2pledger.oversight.contract_texts import check_text, fetch_agreements, find_agreements
+    from p2pledger.oversight.contract_texts import check_draft_text, check_text, fetch_agreements
 
     if bool(contract) == bool(draft):
         raise InvalidInput("give either --contract or --draft", code="usage")
@@ -111,8 +132,7 @@ def check(
     async def ask(client: Queries, names: Names) -> TextCheck:
         if contract:
             return await check_text(client, await fetch_agreements(client, contract), data, document_hash)
-        agreements = await find_agreements(client, await _read_draft(client, draft))
-        return await check_text(client, agreements, data, document_hash, is_draft=True)
+        return await check_draft_text(client, await _read_draft(client, names, draft), data, document_hash)
 
     found, _ = query.read(ask)
     if query.as_json:
@@ -123,19 +143,51 @@ def check(
         raise SystemExit(ExitCode.FAILED)
 
 
-async def _read_draft(client: Queries, draft: str) -> Sequence[Operation]:
+async def _read_draft(client: Queries, names: Names, draft: str) -> Sequence[Operation]:
+    """Return the operations of a draft's file, a posted draft or a request for approval."""
     from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.posted import verified_operations
     from p2pledger.client.api.prefixes import is_full_id, is_prefix
-    from p2pledger.client.api.references import resolve_identifier
 
     if not (is_prefix(draft) or is_full_id(draft)):
-        return Draft.load(draft).check(client.genesis.network_id).shown_operations
-    identifier = await resolve_identifier(client, "draft", draft)
+        loaded = Draft.load(draft).check(client.genesis.network_id)
+        return [*loaded.posted, *loaded.shown_operations]
+    found = []
+    for read in (partial(_read_posted, client), partial(_read_request, client, names)):
+        try:
+            found.append(await read(draft))
+        except InvalidInput as error:
+            if error.code not in ("unknown_draft", "unknown_approval"):
+                raise
+    if not found:
+        raise InvalidInput(f"there is no posted draft or request for approval {draft}", code="unknown_draft")
+    if len(found) > 1:
+        raise InvalidInput(f"{draft} matches a draft and a request", hint="Give more digits", code="ambiguous")
+    [(state, operations)] = found
+    if not operations:
+        raise InvalidInput(state, hint="Check against the ledger with --contract", code="usage")
+    return operations
+
+
+async def _read_posted(client: Queries, name: str) -> tuple[str, Sequence[Operation]]:
+    """Return a posted draft's status in words, and its operations unless it has ended."""
+    from p2pledger.client.api.posted import verified_operations
+    from p2pledger.client.api.references import resolve_identifier
+
+    identifier = await resolve_identifier(client, "draft", name)
     line = (await client.posted_draft(identifier)).statement
-    if not line.operations:
-        raise InvalidInput(f"the draft is {line.status}", hint="Check against the ledger with --contract", code="usage")
-    return verified_operations(line, identifier)
+    return f"the draft is {line.status}", verified_operations(line, identifier) if line.operations else ()
+
+
+async def _read_request(client: Queries, names: Names, name: str) -> tuple[str, Sequence[Operation]]:
+    """Like ``_read_posted``, for a request for approval."""
+    from p2pledger.client.api.approvals import ApprovalQueue
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.references import resolve_identifier
+
+    if not isinstance(client, Client):
+        raise InvalidInput("an index does not show requests for approval", code="unknown_approval")
+    request = await ApprovalQueue(client, (), names).get(await resolve_identifier(client, "approval", name))
+    return f"the request is {request.status}", request.operations
 
 
 def _print_check(found: TextCheck, file: Path, *, is_draft: bool) -> None:

@@ -150,9 +150,12 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
         if has_on:
             fields.setdefault("on", "off" if off else "on")
-        card_names, amend = None, None
+        card_names = None
+        amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None
         if operation == _MARGIN and fields.keys() & {"write_text", "document"}:
             amend = partial(with_text, path=fields.pop("write_text", None), document=fields.pop("document", None))
+        elif operation == _MARGIN and (sending.draft is not None or sending.for_approval):
+            amend = require_text_if_needed
         if "policy" in fields:
             fields["policy"], card_names = read_policy_cards(fields["policy"])
         if "text" in fields and operation == _APPEND:
@@ -178,7 +181,12 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
         parameters.append(named)
     if operation == _MARGIN:
-        from p2pledger.cli.trading.contract_texts import DocumentOption, WriteTextOption, with_text
+        from p2pledger.cli.trading.contract_texts import (
+            DocumentOption,
+            WriteTextOption,
+            require_text_if_needed,
+            with_text,
+        )
 
         parameters += [
             inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
@@ -348,7 +356,7 @@ def send_operation(
     if for_approval:
         if sign:
             raise InvalidInput("--for-approval cannot be used with --sign", code="usage")
-        request_approval(remote, build, node, timeout, as_json, once=once, content=request)
+        request_approval(remote, build, node, timeout, as_json, by=texts.get("by", ""), once=once, content=request)
         return
     if draft is not None:
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.output import command, emit, listing, say, short_id
+from p2pledger.cli.shared.approvals import find_repeated_request, print_request
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.sending import Ending, Sending, find_repeated, report_ending
 from p2pledger.primitives.errors import InvalidInput
@@ -40,19 +41,24 @@ def pay(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, require_asset
-    from p2pledger.client.api.routes import fetch_route, payment_digest
+    from p2pledger.client.api.approvals import ApprovalRequest
+    from p2pledger.client.api.routes import fetch_route, payment_digest, require_money
     from p2pledger.primitives.chain.transactions import Transfer
+    from p2pledger.primitives.market.approvals import MAX_STEP_OPERATIONS
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.notation.values import Names, parse_scalar
     from p2pledger.primitives.text.amounts import parse_amount
 
     if not (at_most or quote):
         raise InvalidInput("a payment needs --at-most", hint="--quote shows its cost", code="usage")
+    is_deferred = sending.draft is not None or sending.for_approval
+    if quote and (is_deferred or sending.simulate):
+        raise InvalidInput("--quote cannot be used with --draft, --for-approval or --simulate", code="usage")
     remote, spent, paid = RemoteNetwork(sending.directory), asset_id(source), asset_id(asset)
     accounts = remote.consortium.account(payer), remote.consortium.account(payee)
     text = parse_scalar(Transfer.form[-1], reference, Names())
 
-    async def find() -> tuple[Route | Ending, bytes]:
+    async def find() -> tuple[Route | Ending | ApprovalRequest, bytes]:
         async with remote.connect(remote.member_if_local(payer), sending.node) as client:
             names = await known_names(client, remote)
             decimals, spent_decimals = (require_asset(names.decimals, each) for each in (paid, spent))
@@ -61,12 +67,23 @@ def pay(
             digest = payment_digest(transfer)
             if not quote and (first := await find_repeated(client, remote, sending.once, digest, payer)):
                 return first, digest
+            if sending.for_approval:
+                if request := await find_repeated_request(client, remote, sending.once, digest, payer):
+                    return request, digest
+            if is_deferred and paid != spent:
+                await require_money(client, paid)
             return await fetch_route(client, names, transfer, spent, limit, offers or ()), digest
 
     route, digest = trio.run(find)
     if isinstance(route, Ending):
         report_ending(route, sending.as_json)
         return
+    if isinstance(route, ApprovalRequest):
+        print_request(route, sending.as_json)
+        return
+    if sending.for_approval and len(route.operations) > MAX_STEP_OPERATIONS:
+        what = f"the route takes {len(route.steps)} offers, but a request for approval holds {MAX_STEP_OPERATIONS - 1}"
+        raise InvalidInput(what, hint="Pay in parts, or have your colleagues sign a --draft", code="too_large")
     if not sending.as_json:
         _print_route(route)
     if not quote:

@@ -77,6 +77,7 @@ class ApprovalRequest:
 
     ``descriptions`` has each step in words. ``counts`` and ``totals`` cover the pending steps. After ``approve``,
     ``refusals`` has the outcomes of the steps that the ledger refused, by number. ``key_names`` names the signers.
+    ``operations`` has those of the pending steps, and of the drafts that these post or sign.
     """
 
     line: ApprovalLine
@@ -87,6 +88,7 @@ class ApprovalRequest:
     totals: tuple[ApprovalTotal, ...]
     refusals: Mapping[int, Outcome] = field(default_factory=dict)
     key_names: Mapping[bytes, str] = field(default_factory=dict)
+    operations: tuple[Operation, ...] = field(default=(), repr=False)
 
     @property
     def id(self) -> bytes:
@@ -163,9 +165,8 @@ class ApprovalQueue:
             describer.securities = await fetch_security_names(self.client, describer.assets())
             account = escape_invisible(names.name_of(line.by) or line.by.hex())
             words = describer.texts(names), describer.counts(), describer.totals(names)
-            return ApprovalRequest(
-                line, account, found.lines, *words, key_names=await fetch_key_names(self.client, line.by)
-            )
+            key_names, operations = await fetch_key_names(self.client, line.by), tuple(describer.pending_operations())
+            return ApprovalRequest(line, account, found.lines, *words, key_names=key_names, operations=operations)
 
         return await self._read(partial(run_with_display, self.client, self.names, describe))
 
@@ -215,7 +216,7 @@ class ApprovalQueue:
         if by is None:
             raise InvalidInput("no local key belongs to an account that signs every step", code="no_key")
         content = content or digest_of(each for operations in transactions for each in operations)
-        salt = sha256(once.encode(errors="replace")).digest()[:10] + content[:6] if once else os.urandom(16)
+        salt = _salt_of(once, content) if once else os.urandom(16)
         expires_ms = deadline_ms(deadline, max(now_ms, (await self.for_party(by)).time_ms))
         steps = []
         for operations, accounts, draft in zip_longest(transactions, signers, draft_ids):
@@ -230,6 +231,14 @@ class ApprovalQueue:
                 await self._read(partial(confirm_disclosure, self.client, operations, self.warn))
         unique = {draft[:16] for draft in draft_ids}
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique))
+
+    async def find_repeated(self, who: str, once: str, content: bytes) -> ApprovalRequest | None:
+        """Return an account's complete request with this key and content, without building its steps again."""
+        by = self.names.find_account(who) if who and once and content else None
+        for line in (await self.for_party(by)).lines if by else ():
+            if (line.by, line.salt) == (by, _salt_of(once, content).hex()) and line.status != "incomplete":
+                return await self.get(line.id)
+        return None
 
     async def _find_first(self, by: bytes, salt: bytes) -> bytes:
         """Return the complete request with a salt's idempotency key, if any. An interrupted one is withdrawn."""
@@ -258,7 +267,7 @@ class ApprovalQueue:
         encoded = [(step_salt, encode_operations(operations)) for step_salt, operations in steps]
         sizes, digests = [sum(map(len, operations)) for _, operations in encoded], _chain(encoded)
         if len(steps) > MAX_STEPS or max(sizes) > MAX_STEP_BYTES or any(len(x) > MAX_STEP_OPERATIONS for _, x in steps):
-            why = f"it can have {MAX_STEPS:,} steps, each within the limits of a posted draft"
+            why = f"it can have {MAX_STEPS:,} steps of {MAX_STEP_OPERATIONS} operations and {MAX_STEP_BYTES:,} bytes"
             raise InvalidInput("the request is too large", why=why, code="too_large")
         request = RequestApproval(by, salt, digests[0], len(steps), expires_ms, note)
         pages: list[list[Operation]] = [[request]]
@@ -353,6 +362,10 @@ class ApprovalQueue:
         return await read_with_retry([self.client], fetch, self._timeout_s)
 
 
+def _salt_of(once: str, content: bytes) -> bytes:
+    return sha256(once.encode(errors="replace")).digest()[:10] + content[:6]
+
+
 def _chain(steps: Sequence[tuple[bytes, tuple[bytes, ...]]]) -> list[bytes]:
     """Return the digest of the steps from each one on, followed by zeros."""
     digests = [ZERO_HASH]
@@ -401,16 +414,27 @@ class ApprovalCalls(LedgerBase):
         ``once``, or else with the same drafts, returns the first request. Raises ``Refused``.
         """
         transactions, content = [], sha256()
+        failure: InvalidInput | None = None
         for step in steps:
             if isinstance(step, Draft):
                 transactions.append(unsigned_operations(step, self.client))
                 content.update(digest_of(transactions[-1]))
-            else:
-                build = partial(self._build_operations, self._normalise_operations([step]))
+                continue
+            build = partial(self._build_operations, self._normalise_operations([step]))
+            try:
                 transactions.append(await self._read_with_retry(build))
-                content.update(request_digest([step]))
+            except InvalidInput as error:  # The first request may have ended the step's subject.
+                by = step[1].get("by")
+                if not once or not isinstance(by, str):
+                    raise
+                failure = failure or error
+            content.update(request_digest([step]))
         queue, once = await self._approval_queue(timeout_s), idempotency_key(steps, once)
         digest = b"" if all(isinstance(step, Draft) for step in steps) else content.digest()
+        if failure:
+            if first := await queue.find_repeated(str(by), once, digest):
+                return first
+            raise failure
         draft_ids = [step.id if isinstance(step, Draft) else b"" for step in steps]
         return await queue.prepare(transactions, self._now_ms, deadline, note, once, digest, draft_ids=draft_ids)
 

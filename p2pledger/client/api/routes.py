@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.routes import MAX_GIVEN_OFFERS, RouteLines
 from p2pledger.primitives.text.amounts import amount_of, amount_text
@@ -75,7 +75,8 @@ async def fetch_route(
     found = (await client.view(RouteLines, "route", *payment, source, given)).statement
     doubt = "" if found.is_exhaustive else "The search was cut short. Name fewer offers, or pay in parts"
     if found.obstacle:
-        raise InvalidInput("there is no route for this payment", why=found.obstacle, hint=doubt, code="no_route")
+        hint = doubt or "'p2pledger docs routes' says which offers count, and how to name them with --offer"
+        raise InvalidInput("there is no route for this payment", why=found.obstacle, hint=hint, code="no_route")
     changes = Counter({transfer.asset: -transfer.amount})
     for line in found.lines:
         changes[line.pays] -= line.pays_amount
@@ -98,6 +99,15 @@ async def fetch_route(
         takes.append(TakeOffer(line.offer, transfer.source, line.lots, *pays, *gets))
     surplus = dict(describe(asset, units) for asset, units in changes.items() if units)
     return Route(*describe(source, cost), tuple(steps), surplus, found.is_exhaustive, (*takes, transfer))
+
+
+async def require_money(client: Queries, asset: bytes) -> None:
+    """Refuse a security as the end of a route that is paid later. An ex-date may be announced and begin meanwhile."""
+    before = (int.from_bytes(asset) - 1).to_bytes(len(asset))
+    if any(line.kind != AssetKind.MONEY for line in (await client.assets(after=before, limit=1)).lines):
+        why = "if it went ex while the signers decide, the payer would owe a market claim beyond its limit"
+        what = "a route to a security cannot wait in a draft or a request for approval"
+        raise InvalidInput(what, why=why, hint="Take the offers, and transfer the units separately", code="usage")
 
 
 def payment_digest(transfer: Transfer) -> bytes:

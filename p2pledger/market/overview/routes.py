@@ -14,9 +14,11 @@ from typing import Final
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.catalogue import RULES
+from p2pledger.market.conditions.corporate_actions import ex_dated_actions
 from p2pledger.market.conditions.limits import LimitRow, available_under, limit_key
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.reorganisations import register_closed
+from p2pledger.market.conditions.trades import ex_actions
 from p2pledger.market.features.offers.routes import MAX_CONVERSIONS, Fill, RouteSearch
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.orders.stop import require_open
@@ -94,11 +96,30 @@ def route(read: Reading, fields: Fields) -> RouteLines:
     search = RouteSearch(offers, payer, usable_lots, trust_room, max_fills)
     if (plan := search.find_cheapest(source, funds, asset, amount)) is None:
         wanted, held = units_text(read, amount, asset), units_text(read, funds, source)
-        return RouteLines((), f"no offers turn the payer's {held} into {wanted}", search.is_exhaustive)
+        reasons = [f"no offers turn the payer's {held} into {wanted} in at most {MAX_CONVERSIONS} conversions"]
+        if source != asset and trust_room(payer, asset) < amount:
+            reasons = [f"the payer's trust limit does not let it receive {wanted}"]
+        elif skipped := len({*given} - offers.keys()):
+            reasons.append(f"of the named offers, {skipped} ended, never existed, or cannot be used by the payer")
+        elif not given and not read.scope.reads_all:
+            reasons.append("the reader may not see all offers, so name any others by their identifiers")
+        return RouteLines((), "; ".join(reasons), search.is_exhaustive)
+    if plan.fills and _may_be_ex(read.books, block, asset, min(offers[fill.offer].expires_ms for fill in plan.fills)):
+        when = f"{asset_text(asset)} is ex, or goes ex before the route's offers expire"
+        return RouteLines((), f"{when}, so the payer could owe a market claim beyond the cost", search.is_exhaustive)
     takes = [TakeOffer(fill.offer, payer, fill.lots) for fill in plan.fills]
     if refusal := _try_operations(state, block, payer, [*takes, transfer]):
         return _refusal_of(refusal, is_exhaustive=search.is_exhaustive)
     return RouteLines(tuple(_describe(read, fill, offers[fill.offer]) for fill in plan.fills), "", search.is_exhaustive)
+
+
+def _may_be_ex(books: Books, block: BlockContext, asset: bytes, until_ms: int) -> bool:
+    """Return whether buying an asset between now and a time can leave the buyer owing an announced action's income.
+
+    The payer passes the units on, so the payee would get the income that the payer owes the maker.
+    """
+    upcoming = (row for _, row in ex_dated_actions(books, asset) if block.time_ms < row.ex_ms <= until_ms)
+    return any(ex_actions(books, block, asset)) or any(upcoming)
 
 
 def _refusal_of(refusal: Refused, *, is_exhaustive: bool) -> RouteLines:

@@ -21,10 +21,13 @@ from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses.routes import RouteLines
 from tests.market.closing import close
+from tests.market.features.corporate_actions import servicing
+from tests.market.features.corporate_actions.bonds import live
 from tests.market.features.orders.stops import stopped
-from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, account, founded
+from tests.market.features.settlement.market_claims import dividend
+from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account, founded
 from tests.market.reading.queries import seen
-from tests.market.trading import salt
+from tests.market.trading import TODAY, at, salt
 from tests.sizes import sized
 
 MONIES = CNY, EUR, GBP, JPY, USD = [CASH, *(asset_id(f"{code}@ICBC") for code in ("EUR", "GBP", "JPY", "USD"))]
@@ -174,9 +177,42 @@ def test_a_route_takes_the_lots_that_a_freeze_leaves():
 
 def test_a_route_passes_through_no_security_but_may_end_in_one():
     world, _ = market(Offer("alice", BOND, 1, CNY, 100, 5), Offer("bob", USD, 100, BOND, 1, 5))
-    assert quote(world, 100).obstacle == "no offers turn the payer's 500.00 CNY@ICBC into 1.00 USD@ICBC"
+    assert quote(world, 100).obstacle == (
+        "no offers turn the payer's 500.00 CNY@ICBC into 1.00 USD@ICBC in at most 3 conversions"
+    )
     assert cost_of(quote(world, 2, BOND)) == 200
     assert quote(world, 2, CNY) == RouteLines((), "", True)
+
+
+@pytest.mark.parametrize(
+    ("day", "lasts_hours", "has_route"),
+    [(0, 1, True), (0, 24, False), (1, 1, False), (3, 1, False), (4, 1, True)],
+    ids=["before", "payable after the ex-date", "ex-date", "record date", "after"],
+)
+def test_a_route_to_a_share_costs_no_dividend_beyond_its_quote(day, lasts_hours, has_route):
+    world = servicing.market()
+    servicing.fund(world, dividend(world, ex_day=TODAY + 1, record_day=TODAY + 3, payment_day=TODAY + 4))
+    world.wait_until(at(TODAY + day, 20))
+    expires_ms = world.now_ms + lasts_hours * HOUR_MS
+    world.do(PlaceOffer(account("alice"), salt(), SHARE, 1, CASH, 100, 10, expires_ms, b""), "alice")
+    route = quote(world, 10, SHARE)
+    if not has_route:
+        assert "could owe a market claim" in route.obstacle
+        return
+    paid = copy(world)
+    paid.do([*payment(route, 10)[:-1], Transfer(PAYER, PAYEE, SHARE, 10)], "carol")
+    for each in (world, paid):
+        live(each, TODAY + 9)
+    assert world.holding("carol", CASH).total - paid.holding("carol", CASH).total == cost_of(route) == 1_000
+
+
+def test_the_obstacle_says_why_offers_were_not_used():
+    world, (offer,) = market(Offer("alice", USD, 1, CNY, 7, 9))
+    assert "of the named offers, 1 ended, never existed" in quote(world, 10, offers=(offer.id, bytes(32))).obstacle
+    world.do(trust(world, "carol", USD, 4), "carol")
+    assert "the payer's trust limit" in quote(world, 5).obstacle
+    close(world)
+    assert "may not see all offers, so name any others" in quote(world, 1).obstacle
 
 
 def test_the_obstacle_names_a_refusal_of_the_whole_payment():
