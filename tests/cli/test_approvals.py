@@ -17,26 +17,14 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.approvals import AddApprovalStep
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
+from tests.cli.clerks import ANN, BEN, hire_clerks
 from tests.cli.market import BOND, CASH
 from tests.cluster.institutions.market import market_in
-from tests.market.small_market import key
 from tests.services.importing.firms import BUYER, SELLER, Firms
-
-ANN, BEN = key("ann").public_key, key("ben").public_key
 
 
 def payment(amount):
     return "transfer", {"source": "broker-1", "target": "broker-2", "asset": CASH, "amount": amount}
-
-
-def hire_clerks(cluster, folder):
-    cluster.ledger().do("set_policy", account="broker-1", policy=f"2 of {ANN.hex()}, {BEN.hex()}").check()
-    for name in ("ann", "ben"):
-        (folder / name / "keys").mkdir(parents=True, mode=0o700)
-        KeyFile(name, key(name)).save(folder / name / "keys" / f"{name}.json")
-        for path in cluster.directory.iterdir():
-            if not path.is_dir():
-                (folder / name / path.name).symlink_to(path)
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from p2pledger.oversight.contract_texts import check_contract_text, encode_terms
 from p2pledger.primitives.market.changes import SetBylaw, SetParameter
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW
 from tests.access.investors import CASH, investor_network
-from tests.cli.test_approvals import hire_clerks
+from tests.cli.clerks import hire_clerks
 from tests.cluster.loans import loan
 from tests.polling import wait_until
 

@@ -16,7 +16,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.routes import RouteLine, RouteLines
-from tests.cli.test_approvals import hire_clerks
+from tests.cli.clerks import hire_clerks
 
 CNY, EUR, USD = "CNY@ICBC", "EUR@ICBC", "USD@ICBC"
 PAYMENT = "broker-1", "broker-2", USD

@@ -248,7 +248,7 @@ def _request(
     async def build(client: Client) -> list[Sequence[Operation]]:
         return [await step(PostedDrafts(client, (), await known_names(client, remote), timeout_s))]
 
-    request_approval(remote, build, options.node, timeout_s, options.as_json, who=who, **terms)
+    request_approval(remote, build, options.node, timeout_s, options.as_json, by=who, who=who, **terms)
 
 
 def _session(

@@ -7,14 +7,14 @@ from p2pledger.market.features.contracts.execution import ContractStatus
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeMargin, SecureContract
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import asset_text
 from tests.market.features.contracts.contracts import agreed, begun, emptied, forward, option, row_of
 from tests.market.features.contracts.defaults import short_loan
 from tests.market.features.contracts.margin import BONDS, publish
 from tests.market.features.corporate_actions.bonds import live
-from tests.market.features.offers.test_routes import freeze
 from tests.market.market_world import BOND, CASH, account, founded
-from tests.market.trading import TODAY
+from tests.market.trading import TODAY, salt
 
 BOB = account("bob")
 
@@ -68,7 +68,10 @@ def test_a_frozen_payer_with_enough_money_defaults():
     identifier = short_loan(world)
     assert "Units that a freeze, a regulatory order or" in english_of(world, identifier)
     world.do(Transfer(account("dave"), BOB, CASH, 50_000), "dave")
-    world.do(freeze("bob", CASH), "regulator", "court")
+    regulators = account("regulator"), account("court")
+    world.do(
+        Order(*regulators, salt(), Power.FREEZE, account=BOB, asset=CASH, document=bytes(32)), "regulator", "court"
+    )
     live(world, TODAY + 5)
     assert row_of(world, identifier).status is ContractStatus.DEFAULTED
 

@@ -1,0 +1,16 @@
+"""Two clerks who sign for broker-1 together. Each has a directory with only her own key."""
+
+from p2pledger.client.access.keyfiles import KeyFile
+from tests.market.small_market import key
+
+ANN, BEN = key("ann").public_key, key("ben").public_key
+
+
+def hire_clerks(cluster, folder):
+    cluster.ledger().do("set_policy", account="broker-1", policy=f"2 of {ANN.hex()}, {BEN.hex()}").check()
+    for name in ("ann", "ben"):
+        (folder / name / "keys").mkdir(parents=True, mode=0o700)
+        KeyFile(name, key(name)).save(folder / name / "keys" / f"{name}.json")
+        for path in cluster.directory.iterdir():
+            if not path.is_dir():
+                (folder / name / path.name).symlink_to(path)
