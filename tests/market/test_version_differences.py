@@ -17,7 +17,7 @@ from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.engine.node.mempool import check_transactions
 from p2pledger.market import catalogue
 from p2pledger.market import move as gathered
-from p2pledger.market.conditions import permissions, rulebook
+from p2pledger.market.conditions import parameter_changes, permissions, rulebook
 from p2pledger.market.contracts import loans
 from p2pledger.market.contracts import terms as contract_terms
 from p2pledger.market.contracts.terms import Terms
@@ -242,7 +242,8 @@ def test_what_a_later_version_adds_is_refused_exactly_as_before_it_existed(add_g
     add_give()
     monkeypatch.setitem(to.CHANGES, Rename.code, Rename)
     monkeypatch.setitem(to.CHANGES, WiderBylaw.code, WiderBylaw)
-    monkeypatch.setattr(parameters_in_force, "CapacityTerms", WiderTerms)
+    for module in parameters_in_force, parameter_changes:
+        monkeypatch.setattr(module, "CapacityTerms", WiderTerms)
     make = making._make
     monkeypatch.setattr(making, "_make", lambda *given: isinstance(given[2], Rename | WiderBylaw) or make(*given))
     assert outcomes(4) == released

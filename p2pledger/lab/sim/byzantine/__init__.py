@@ -38,7 +38,7 @@ from p2pledger.lab.sim.world import PeerLike
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["FORGER", "PRIVATE_CHAIN", "SABOTEUR", "TWINS", "VILLAINS", "disguise", "villains_of"]
+__all__ = ["FORGER", "PRIVATE_CHAIN", "TWINS", "VILLAINS", "disguise", "villains_of"]
 
 TWINS: Final = "twins"
 PRIVATE_CHAIN: Final = "private chain"
@@ -87,7 +87,8 @@ def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, cha
     """Wrap an honest peer in the named Byzantine behaviour. Twins and a private chain need no wrapper."""
     if kind in (TWINS, PRIVATE_CHAIN):
         return inner
-    behaviour = {FORGER: Forger, SABOTEUR: Saboteur, **VILLAINS[genesis.engine]}.get(kind)
+    behaviours: dict[str, type[Villain]] = {FORGER: Forger, SABOTEUR: Saboteur, **VILLAINS[genesis.engine]}
+    behaviour = behaviours.get(kind)
     if behaviour is None:
         raise ValueError(f"there is no Byzantine node of kind {kind!r}")
     return behaviour(inner, genesis, keypair, chance)
