@@ -635,6 +635,17 @@ def test_votes_are_resent_with_backoff() -> None:
     assert set(gaps[3:]) == {CAP_MS // 4}
 
 
+def test_a_proposal_without_a_vote_is_resent_with_the_nullify_vote() -> None:
+    """If its leader is gone and the others never saw it, they have no work, and would never end the view."""
+    harness, resent = SimplexHarness(), 0
+    harness.propose(FIRST)
+    while harness.now_ms < 40_000:
+        harness.wait()
+        resent += any(isinstance(message, Proposal) for message in harness.broadcasts())
+        assert make_vote(KEYPAIRS, 0, NOTARISE, 1, FIRST.id) not in harness.broadcasts()
+    assert resent > 1
+
+
 def test_a_peer_that_is_stuck_in_a_past_view_is_helped_at_a_bounded_rate() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)

@@ -17,7 +17,6 @@ from functools import partial
 
 import pytest
 
-from p2pledger.engine.consensus.engine import Broadcast
 from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS
@@ -27,7 +26,7 @@ from p2pledger.lab.sim.market import Market, Order
 from p2pledger.lab.sim.run import Run, run_scenario, run_seed
 from p2pledger.lab.sim.scenario import FAULTS, Fault, Scenario
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
-from p2pledger.primitives.chain.votes import Certificate, VoteKind
+from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import InvalidInput
 from tests.lab.sim.scenarios import blackouts, calm, split
 from tests.sizes import sized
@@ -225,17 +224,17 @@ def answer_peers_that_are_level(patch: pytest.MonkeyPatch, *, is_same_epoch: boo
     patch.setattr(Simplex, "_is_newest", faulty)
 
 
-def withhold_proposals_without_a_vote(patch: pytest.MonkeyPatch) -> None:
-    """A node that alone has seen the proposal of a leader that is gone then wants to leave its view for ever."""
-    resend = Simplex._resend
+def echo_the_end_of_an_epoch(patch: pytest.MonkeyPatch) -> None:
+    """Two nodes then answer the certificate that ended the previous epoch with that same certificate."""
+    is_of_this_epoch = Simplex._is_of_this_epoch
 
-    def faulty(engine: Simplex) -> None:
-        held, start = engine._rounds.get(engine._view), len(engine._out)
-        resend(engine)
-        if held and held.proposal and VoteKind.NOTARISE not in held.own:
-            engine._out[start:] = [each for each in engine._out[start:] if each != Broadcast(held.proposal)]
+    def faulty(engine: Simplex, event, epoch: int) -> bool:
+        ended_it, certificate = engine._previous_epoch_certificate, getattr(event, "certificate", None)
+        if ended_it and certificate and epoch == engine._epoch - 1 and not engine._is_newest(certificate):
+            engine._send_catch_up(event.sender, ended_it)
+        return is_of_this_epoch(engine, event, epoch)
 
-    patch.setattr(Simplex, "_resend", faulty)
+    patch.setattr(Simplex, "_is_of_this_epoch", faulty)
 
 
 @pytest.mark.slow
@@ -244,7 +243,7 @@ def withhold_proposals_without_a_vote(patch: pytest.MonkeyPatch) -> None:
     [
         pytest.param(5, partial(answer_peers_that_are_level, is_same_epoch=True), id="help within an epoch"),
         pytest.param(11, partial(answer_peers_that_are_level, is_same_epoch=False), id="help at an epoch's start"),
-        pytest.param(8, withhold_proposals_without_a_vote, id="a proposal that one node has seen"),
+        pytest.param(44, echo_the_end_of_an_epoch, id="help after an epoch's first block"),
     ],
 )
 def test_a_network_around_the_world_settles_and_comes_to_rest(
@@ -252,6 +251,8 @@ def test_a_network_around_the_world_settles_and_comes_to_rest(
 ) -> None:
     """Without its fix, each run never rests. That proves that the seed still reaches its situation."""
     monkeypatch.setattr("p2pledger.lab.sim.run._MOST_EVENTS", 12_000)
+    if seed == 11:  # Its schedule needs leaders that wait for their parent's notarisation.
+        monkeypatch.setattr("p2pledger.engine.network.routes.Routes._adapt_to_distance", lambda routes: None)
     outcome = run_seed(seed, topology=Topology.parse(FAR_APART))
     assert not outcome.violations
     assert outcome.final_height > 3

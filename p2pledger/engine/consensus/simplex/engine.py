@@ -532,6 +532,9 @@ class Simplex(Engine):
         elif epoch <= self._epoch:
             # Whoever speaks of an epoch that is over is behind: what ended it leads on.
             ended_it = self._previous_epoch_certificate if epoch == self._epoch - 1 else None
+            if ended_it is not None and isinstance(event, CertificateArrived):
+                if event.certificate.kind is VoteKind.FINALISE and event.certificate.view >= ended_it.view:
+                    ended_it = None  # It has that already. Over a slow link, two nodes would echo it for ever.
             self._send_catch_up(event.sender, *(() if ended_it is None else (ended_it,)))
         return False
 
