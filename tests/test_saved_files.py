@@ -105,6 +105,7 @@ def test_a_file_says_the_same_whoever_saved_it(tmp_path: Path, kind: str) -> Non
 
 READ_THEMSELVES = {
     "cli/operating/manual.py": "the pages of its own manual",
+    "cli/trading/messages.py": "its own copy of the rulebook's definitions",
     "lab/bench/through/calls.py": "the log of its own child process",
     "lab/bench/through/fix.py": "the password of the gateway that it has just set up",
     "engine/system.py": "/proc",

@@ -18,7 +18,8 @@ NO_LISTS = {
     "import, captable import, audit check, audit acknowledge, verify, node doctor, report costs, "
     "network validators propose, network validators approve, market venue apply, market venue conformance",
     "they describe one thing": "application show, company ballot show, company campaign show, "
-    "link status, program show, program trace, program verify, "
+    "market offer pay, contract text, contract agree, contract service, link status, "
+    "program show, program trace, program verify, "
     "asset show, instruction show, contract show, contract diff, contract status, node status, "
     "network rulebook, network readers show, network capacity, network block show, network fork compare",
 }

@@ -10,6 +10,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from tests.client.api.market_calls import BOND, CASH, local_cluster
+from tests.client.api.side_tables import signed_of
 from tests.released.history import environment_of, program_of
 
 PROGRAM = """
@@ -36,19 +37,22 @@ trio.run(main, *sys.argv[1:])
 async def test_a_released_client_searches_a_block_with_a_bundle(tmp_path):
     released = await trio.to_thread.run_sync(program_of, "451179b2")
     async with local_cluster(rules=8, overrides={"epoch_blocks": 8}) as cluster:
-        ledger, heights = await cluster.ledger(), []
+        ledger, outcomes, heights = await cluster.ledger(), [], []
         await activate(cluster, ledger)
 
         async def trade():
-            heights.append((await ledger.trade("broker-1", "broker-2", BOND, 1, price=f"1.00 {CASH}")).height)
+            outcomes.append(await ledger.trade("broker-1", "broker-2", BOND, 1, price=f"1.00 {CASH}"))
 
         ledger = await cluster.ledger()
-        async with trio.open_nursery() as nursery:
-            for _ in range(8):
-                nursery.start_soon(trade)
+        while not heights and len(outcomes) < 80:  # Calls share a signature only if they are ready together.
+            async with trio.open_nursery() as nursery:
+                for _ in range(8):
+                    nursery.start_soon(trade)
+            sent = zip(outcomes, await signed_of(ledger, outcomes), strict=True)
+            heights = [outcome.height for outcome, signed in sent if signed.path]
         (genesis := tmp_path / "genesis.bin").write_bytes(cluster.genesis.encode())
         seed = cluster.consortium.keypair("broker-2").seed.hex()
-        arguments = cluster.address(cluster.nodes[0])[1], genesis, seed, max(heights, key=heights.count)
+        arguments = cluster.address(cluster.nodes[0])[1], genesis, seed, heights[0]
         command = [sys.executable, "-c", PROGRAM, *map(str, arguments)]
         done = await trio.run_process(command, capture_stdout=True, env=os.environ | environment_of(released))
     assert done.stdout.decode().split() == ["{}", "client_too_old"]

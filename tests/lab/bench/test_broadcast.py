@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from tests.sizes import sized
 
 SCRIPT = Path(__file__).parents[3] / "benchmarks/bench_broadcast.py"
@@ -42,6 +43,7 @@ def test_every_trade_settles_with_nine_faulty_validators_of_thirty(measure, kind
 
 
 @pytest.mark.slow
-def test_four_validators_behave_as_before(measure):
+def test_four_validators_behave_as_before(measure, monkeypatch):
+    monkeypatch.setattr(Simplex, "_propose_early", lambda engine: False)  # The older wire version lacks these too.
     whole, pieces = (measure(kind, 2_000, validators=4, mbit=100, seconds=0.4) for kind in ("whole", "pieces"))
     assert whole == pieces
