@@ -33,12 +33,13 @@ NOT_PARTIES = {
     *("cluster fault delay: other", "audit acknowledge: by", "tune: by", "node init: roles", "node init: registers"),
     *("cluster add: roles", "cluster fault loss: other", "instruction list: only", "node init: member_token"),
     *("book orders: book", "book cancel-all: book", "market venue apply: venue", "market venue conformance: venue"),
+    "market offer pay: source",
     *("cluster up: members", "cluster up: holdings", "cluster up: callers", "network genesis draft: callers"),
 }
 """Parameters that only sound like a party: nodes, books, entries of a file, new names, choices and free text."""
 NOT_REACHED = {
     *("network validators submit: payer", "network rules submit: payer", "account recovery cancel: by"),
-    *("contract flows: reader", "contract lint: reader", "contract diff: reader"),
+    *("contract flows: reader", "contract lint: reader", "contract diff: reader", "contract check: reader"),
     *("company offering reveal: who", "company offering reveal: sign", "captable import: company"),
     *(f"link {verb}: by" for verb in ("earmark", "refuse", "finish", "relay", "propose", "vote")),
     *("link status: reader", "captable import: party", "program publish: who", "application upgrade: by"),
@@ -130,6 +131,8 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     more |= {"program trace": ["total"], "company ballot cast": ["--withdraw"]}
     more |= {"program deploy": [CASH], "program call": ["0"]}
     more |= {f"book {verb}": ["--price", "2"] for verb in ("buy", "sell", "replace")}
+    more["market offer pay"] = ["--quote"]
+    special["market offer pay"] = {"source": CASH, "asset": BOND, "payee": "broker-2"}
     more["book cancel-all"] = ["--book", "1", "--side", "sell"]
     special |= {"book phase": {"phase": "call"}}
     special |= {"contract diff": {"first": "terms.json"}, "audit trail": {"what": BOND}}

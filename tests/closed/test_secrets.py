@@ -78,7 +78,8 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         **dict.fromkeys(("request", "content", "transaction"), ()),
         "key": ["00" * 16],
         "label": LABELS,
-        "money": [asset_text(CASH)],
+        **dict.fromkeys(("money", "source"), (asset_text(CASH),)),
+        "offers": every,
         "name": [asset_text(BOND)],
         "publisher": ["csdc"],
         "grouping": ["ultimate"],
@@ -102,6 +103,8 @@ def candidates(field: Field, planted: Planted) -> list[str]:
     }
     if type(field).__name__ == "Account":
         return {"company": [account("issuer").hex()], "program": records["program"]}.get(field.name, accounts)
+    if field.name == "amount" and getattr(field, "least", 0):  # It cannot be left out.
+        return ["1"]
     if isinstance(field, Blob) and field.name == "operation":
         return planted.arguments["operation"]
     return list((planted.arguments | values)[field.name])
