@@ -80,7 +80,7 @@ async def test_a_service_that_does_not_start_is_reported_with_its_error(tmp_path
     [
         (Plan(through="ftp"), "no interface is called 'ftp'"),
         (Plan("market", through="fix"), "fix does not support the workload market"),
-        (Plan(through="library", tries_again=False), "library cannot be measured with --no-retries"),
+        (Plan(through="library", tries_again=False), "library cannot be measured without retries"),
         (Plan(through="http", stages=True), "through http cannot be split"),
     ],
 )
