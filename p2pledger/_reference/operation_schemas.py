@@ -510,6 +510,16 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 16),
             ("number", 0, 18446744073709551615),
         )),
+        (9, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 1, 18446744073709551615),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+            ("switch",),
+        )),
     ),
     59: (  # withdraw_offer
         (1, 0, (

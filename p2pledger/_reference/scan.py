@@ -400,7 +400,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
     path = _read_path(reader) if is_bundled else b""
     if reader.position - start > limits.max_transaction_bytes:
         raise MalformedBytes("too_large", start)
-    # The bulk path reads an operation's first schema only, but both of transfer, instruct, affirm and take_offer.
+    # The bulk path reads an operation's first schema only, but all of transfer, instruct, affirm and take_offer.
     codes = [
         code if has_first_schema or code in (1, INSTRUCT, AFFIRM, TAKE_OFFER) else 0
         for code, _, has_first_schema in found

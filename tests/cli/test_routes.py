@@ -107,7 +107,6 @@ def test_a_payment_under_four_eyes_is_requested_once(p2pledger, tmp_path):
         pay = partial(p2pledger, "market", "offer", "pay", *options, *PAYMENT[:2])
 
         assert "takes 33 offers, but a request for approval holds 32" in str(pay(USD, 330))
-        assert "a route to a security cannot wait" in str(pay("CND100000017@CSDC", 1))
         for amount, key in ((80, "another route is left"), (320, "no route is left")):
             first = pay(USD, amount, "--once", key).values["id"]
             approved = p2pledger("account", "approval", "approve", first, "--json", "-d", tmp_path / "ben")

@@ -246,7 +246,7 @@ def instructed() -> tuple[Any, list[bytes], list[tuple[int, bytes, bytes]]]:
     world.do([waiting, instruct("alice", dvp(), "bob"), due, standing], "alice", "bob")
     others = affirm(waiting, "bob"), settle_now(due.id, "bob"), TakeOffer(standing.id, due.by, 1)
     stated = TakeOffer(standing.id, due.by, 3, standing.takes, 3 * standing.takes_amount, standing.gives, 3)
-    answers = [world.signed(each, "bob") for each in (*others, stated)]
+    answers = [world.signed(each, "bob") for each in (*others, stated, replace(stated, cum_only=True))]
     for legs in (dvp(), dvp(quantity=11), [*dvp(), *dvp()]):
         answer = instruct("bob", legs, "alice", settle_day=TODAY + 1, calendar="A")
         answers.append(world.signed([answer, replace(answer, salt=bytes(16))], "bob"))

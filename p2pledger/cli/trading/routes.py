@@ -42,7 +42,7 @@ def pay(
 
     from p2pledger.client.access.remote import RemoteNetwork, require_asset
     from p2pledger.client.api.approvals import ApprovalRequest
-    from p2pledger.client.api.routes import fetch_route, payment_digest, require_money
+    from p2pledger.client.api.routes import fetch_route, payment_digest
     from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.market.approvals import MAX_STEP_OPERATIONS
     from p2pledger.primitives.names import asset_id
@@ -51,8 +51,7 @@ def pay(
 
     if not (at_most or quote):
         raise InvalidInput("a payment needs --at-most", hint="--quote shows its cost", code="usage")
-    is_deferred = sending.draft is not None or sending.for_approval
-    if quote and (is_deferred or sending.simulate):
+    if quote and (sending.draft is not None or sending.for_approval or sending.simulate):
         raise InvalidInput("--quote cannot be used with --draft, --for-approval or --simulate", code="usage")
     remote, spent, paid = RemoteNetwork(sending.directory), asset_id(source), asset_id(asset)
     accounts = remote.consortium.account(payer), remote.consortium.account(payee)
@@ -70,8 +69,6 @@ def pay(
             if sending.for_approval:
                 if request := await find_repeated_request(client, remote, sending.once, digest, payer):
                     return request, digest
-            if is_deferred and paid != spent:
-                await require_money(client, paid)
             return await fetch_route(client, names, transfer, spent, limit, offers or ()), digest
 
     route, digest = trio.run(find)

@@ -1,7 +1,7 @@
 """Payments across currencies: a node quotes the cheapest route over standing offers, and one transaction pays it.
 
 The node is not trusted with the payer's money. The client adds up the route itself, and each ``take_offer`` states the
-quoted amounts, so the transaction costs exactly the quote or is refused as a whole.
+quoted amounts and refuses an asset that is ex. So the transaction costs exactly the quote, or is refused as a whole.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.routes import MAX_GIVEN_OFFERS, RouteLines
 from p2pledger.primitives.text.amounts import amount_of, amount_text
@@ -96,18 +96,9 @@ async def fetch_route(
         pays, gets = (line.pays, line.pays_amount), (line.gets, line.gets_amount)
         maker = names.name_of(line.maker) or line.maker.hex()
         steps.append(RouteStep(line.offer.hex(), maker, line.lots, *describe(*pays), *describe(*gets)))
-        takes.append(TakeOffer(line.offer, transfer.source, line.lots, *pays, *gets))
+        takes.append(TakeOffer(line.offer, transfer.source, line.lots, *pays, *gets, cum_only=True))
     surplus = dict(describe(asset, units) for asset, units in changes.items() if units)
     return Route(*describe(source, cost), tuple(steps), surplus, found.is_exhaustive, (*takes, transfer))
-
-
-async def require_money(client: Queries, asset: bytes) -> None:
-    """Refuse a security as the end of a route that is paid later. An ex-date may be announced and begin meanwhile."""
-    before = (int.from_bytes(asset) - 1).to_bytes(len(asset))
-    if any(line.kind != AssetKind.MONEY for line in (await client.assets(after=before, limit=1)).lines):
-        why = "if it went ex while the signers decide, the payer would owe a market claim beyond its limit"
-        what = "a route to a security cannot wait in a draft or a request for approval"
-        raise InvalidInput(what, why=why, hint="Take the offers, and transfer the units separately", code="usage")
 
 
 def payment_digest(transfer: Transfer) -> bytes:

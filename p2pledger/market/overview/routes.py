@@ -14,7 +14,6 @@ from typing import Final
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.catalogue import RULES
-from p2pledger.market.conditions.corporate_actions import ex_dated_actions
 from p2pledger.market.conditions.limits import LimitRow, available_under, limit_key
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.reorganisations import register_closed
@@ -31,6 +30,7 @@ from p2pledger.market.reading.budget import Budgeted
 from p2pledger.market.reading.terms import units_text
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.credit import LimitKind
@@ -66,6 +66,10 @@ def route(read: Reading, fields: Fields) -> RouteLines:
             raise NoView("unknown_asset", f"there is no asset {asset_text(each)}")
     state, now = Budgeted(read.version, "route", MAX_ROWS, "Name the offers to use"), read.block
     block = BlockContext(now.height + 1, now.time_ms + 1, now.spec, now.rules_version)
+    if not block.has(Gate.CUM_ONLY_TAKES):
+        return RouteLines((), f"routes need rules version 9, and the network runs version {block.rules_version}", True)
+    if source != asset and any(ex_actions(read.books, block, asset)):
+        return RouteLines((), f"{asset_text(asset)} is ex, so the payer would owe a market claim beyond the cost", True)
     transfer = Transfer(payer, payee, asset, amount)
     try:
         require_open(read.books, block, transfer)
@@ -86,7 +90,8 @@ def route(read: Reading, fields: Fields) -> RouteLines:
 
         def can_take(lots: int) -> bool:
             bought = 0 if row.takes == source else lots * row.takes_amount
-            return _try_operations(state, block, payer, [TakeOffer(offer, payer, lots)], row.takes, bought) is None
+            take = TakeOffer(offer, payer, lots, cum_only=True)
+            return _try_operations(state, block, payer, [take], row.takes, bought) is None
 
         if not most or can_take(most):
             return most
@@ -104,22 +109,10 @@ def route(read: Reading, fields: Fields) -> RouteLines:
         elif not given and not read.scope.reads_all:
             reasons.append("the reader may not see all offers, so name any others by their identifiers")
         return RouteLines((), "; ".join(reasons), search.is_exhaustive)
-    if plan.fills and _may_be_ex(read.books, block, asset, min(offers[fill.offer].expires_ms for fill in plan.fills)):
-        when = f"{asset_text(asset)} is ex, or goes ex before the route's offers expire"
-        return RouteLines((), f"{when}, so the payer could owe a market claim beyond the cost", search.is_exhaustive)
-    takes = [TakeOffer(fill.offer, payer, fill.lots) for fill in plan.fills]
+    takes = [TakeOffer(fill.offer, payer, fill.lots, cum_only=True) for fill in plan.fills]
     if refusal := _try_operations(state, block, payer, [*takes, transfer]):
         return _refusal_of(refusal, is_exhaustive=search.is_exhaustive)
     return RouteLines(tuple(_describe(read, fill, offers[fill.offer]) for fill in plan.fills), "", search.is_exhaustive)
-
-
-def _may_be_ex(books: Books, block: BlockContext, asset: bytes, until_ms: int) -> bool:
-    """Return whether buying an asset between now and a time can leave the buyer owing an announced action's income.
-
-    The payer passes the units on, so the payee would get the income that the payer owes the maker.
-    """
-    upcoming = (row for _, row in ex_dated_actions(books, asset) if block.time_ms < row.ex_ms <= until_ms)
-    return any(ex_actions(books, block, asset)) or any(upcoming)
 
 
 def _refusal_of(refusal: Refused, *, is_exhaustive: bool) -> RouteLines:

@@ -608,7 +608,17 @@ static const struct field FIELDS_58_1[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_58[] = {{FIELDS_58_0, 1, 3, 0}, {FIELDS_58_1, 5, 7, 4}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_58_2[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 1, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_58[] = {{FIELDS_58_0, 1, 3, 0}, {FIELDS_58_1, 5, 7, 4}, {FIELDS_58_2, 9, 8, 1}, {NULL, 0, 0, 0}};
 
 /* withdraw_offer */
 static const struct field FIELDS_59_0[] = {

@@ -104,13 +104,15 @@ static int read_stated(struct p2l_reader *reader, const uint8_t **asset, uint64_
     return p2l_read_uint(reader, amount);
 }
 
+/* It skips cum_only, because the core leaves every asset that is ex to the rule in Python. */
 int p2l_take_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_take *operation)
 {
     *operation = (struct p2l_take){0};
     return p2l_read_bytes(reader, 32, &operation->offer) && p2l_read_bytes(reader, 32, &operation->by) &&
            p2l_read_uint(reader, &operation->lots) &&
            (field_count == 3 || (read_stated(reader, &operation->pays, &operation->pays_amount) &&
-                                 read_stated(reader, &operation->gets, &operation->gets_amount)));
+                                 read_stated(reader, &operation->gets, &operation->gets_amount))) &&
+           (field_count < 8 || p2l_skip_value(reader, 0));
 }
 
 /* Whether the taker states no terms, or exactly these. */

@@ -208,6 +208,8 @@ class Gate(Enum):
     FAILING_MEMBER_IS_SURETY = 9, "A failing member answers for its counterparty's side above that member's cap."
     BONUS_EX_DATE = 9, "A bonus issue can have an ex-date, from which buyers do not get the bonus units."
 
+    CUM_ONLY_TAKES = 9, "The taker of an offer can refuse an asset that is ex. Payments by a route depend on this."
+
     BUNDLES = 9, "Up to 256 independent transactions can share one signature."
 
     PASSED_TURNS = 9, "Under Simplex, a distant leader can have its view nullified in advance."

@@ -75,6 +75,8 @@ class TakeOffer(Operation):
     """The asset that the taker expects to receive."""
     gets_amount: Annotated[Amount, since(5)] = 0
     """The amount that the taker expects to receive for all these lots."""
+    cum_only: Annotated[bool, since(9)] = False
+    """Whether to refuse the operation while the offered asset is ex, so that the taker owes no market claim."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -963,7 +963,8 @@ class Room:
         if row is None or lots > row.lots or self.one_in(2):
             return offers.TakeOffer(identifier, taker, lots)
         price = row.takes_amount * lots - self.one_in(4)
-        return offers.TakeOffer(identifier, taker, lots, row.takes, price, row.gives, row.gives_amount * lots)
+        stated = row.takes, price, row.gives, row.gives_amount * lots
+        return offers.TakeOffer(identifier, taker, lots, *stated, cum_only=self.stage.rules_version >= 9 and lots == 1)
 
     def withdraw_offer(self) -> Operation:
         found = self.an_offer()

@@ -25,6 +25,8 @@ def spot_sales(episode):
     episode.send(episode.at(1, 9), Transfer(seller, middle, asset, 21), Transfer(middle, seller, CASH, 50))
     offer = PlaceOffer(middle, room.salt(), asset, 1, CASH, 2, 9, episode.at(3, 0), b"")
     episode.send(episode.at(1, 10), offer, TakeOffer(offer.id, buyer, 9))
+    again = replace(offer, by=seller)
+    episode.send(episode.at(1, 11), again, TakeOffer(again.id, buyer, 1, CASH, 2, asset, 1, cum_only=True))
     episode.critical_ms += [episode.at(2, 0), episode.at(2, 14)]
     for _ in range(5):
         episode.send(episode.at(3, 15))

@@ -2133,6 +2133,7 @@ class Operations(Generic[_T]):
         pays_amount: _Number | None = None,
         gets: str | bytes | None = None,
         gets_amount: _Number | None = None,
+        cum_only: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Takes lots of an offer. Both assets are exchanged atomically."""

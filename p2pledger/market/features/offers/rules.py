@@ -26,6 +26,7 @@ from p2pledger.market.conditions.trades import (
     Trade,
     TradeLeg,
     check_trade,
+    ex_actions,
     note_ex_claims,
     require_current_price,
     sale_legs,
@@ -48,6 +49,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, since
 
@@ -185,7 +187,7 @@ class TakeOfferRule:
     signed by   by
     needs       another party's unexpired offer with enough lots left; exactly the stated terms, if any are stated;
                 enough free units to pay the price; from rules version 8 on, no ex-date of the asset that the maker
-                buys since the offer was placed
+                buys since the offer was placed; with cum_only, an offered asset that is not ex
     changes     the maker receives the price, and the taker the offered units; the offer shrinks or ends
     refuses     unknown_offer, not_permitted, late, not_a_participant, self_trade, expelled, insufficient_encumbered,
                 terms_differ, insufficient_free, the guards
@@ -210,6 +212,8 @@ class TakeOfferRule:
             raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{row.lots} lots are left")
         _require_expected(operation, row)
         require_current_price(books, block, row.takes, row.placed_ms)
+        if operation.cum_only and any(ex_actions(books, block, row.gives)):
+            raise Refused(Reason.LATE, f"{asset_text(row.gives)} is ex")
         consents = {operation.by: operation.code, row.by: PlaceOffer.code}
         trade = Trade(_legs_of(row, operation.by, operation.lots), consents)
         check_trade(books, block, trade)

@@ -9,12 +9,14 @@ from random import Random
 
 import pytest
 
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.offers import routes as search
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.overview import routes
 from p2pledger.market.overview.views import NoView
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order, Power
@@ -79,7 +81,7 @@ def cost_of(route):
 
 
 def payment(route, amount):
-    takes = [TakeOffer(x.offer, PAYER, x.lots, x.pays, x.pays_amount, x.gets, x.gets_amount) for x in route.lines]
+    takes = [TakeOffer(x.offer, PAYER, x.lots, x.pays, x.pays_amount, x.gets, x.gets_amount, True) for x in route.lines]
     return [*takes, Transfer(PAYER, PAYEE, USD, amount)]
 
 
@@ -186,7 +188,7 @@ def test_a_route_passes_through_no_security_but_may_end_in_one():
 
 @pytest.mark.parametrize(
     ("day", "lasts_hours", "has_route"),
-    [(0, 1, True), (0, 24, False), (1, 1, False), (3, 1, False), (4, 1, True)],
+    [(0, 1, True), (0, 24, True), (1, 1, False), (3, 1, False), (4, 1, True)],
     ids=["before", "payable after the ex-date", "ex-date", "record date", "after"],
 )
 def test_a_route_to_a_share_costs_no_dividend_beyond_its_quote(day, lasts_hours, has_route):
@@ -197,13 +199,45 @@ def test_a_route_to_a_share_costs_no_dividend_beyond_its_quote(day, lasts_hours,
     world.do(PlaceOffer(account("alice"), salt(), SHARE, 1, CASH, 100, 10, expires_ms, b""), "alice")
     route = quote(world, 10, SHARE)
     if not has_route:
-        assert "could owe a market claim" in route.obstacle
+        assert "would owe a market claim" in route.obstacle
         return
     paid = copy(world)
     paid.do([*payment(route, 10)[:-1], Transfer(PAYER, PAYEE, SHARE, 10)], "carol")
     for each in (world, paid):
         live(each, TODAY + 9)
     assert world.holding("carol", CASH).total - paid.holding("carol", CASH).total == cost_of(route) == 1_000
+
+
+@pytest.mark.parametrize("asset", [SHARE, USD], ids=["share", "money"])
+@pytest.mark.parametrize("is_route", [True, False], ids=["route", "take alone"])
+def test_an_ex_date_that_is_announced_after_the_quote_refuses_the_payment(asset, is_route):
+    world = servicing.market()
+    world.do(Define(USD, int(AssetKind.MONEY), 2, account("icbc"), "money"), "icbc")
+    world.do(Issue(USD, account("alice"), 10), "icbc")
+    world.do(PlaceOffer(account("alice"), salt(), asset, 1, CASH, 100, 10, world.now_ms + 9 * DAY_MS, b""), "alice")
+    take, _ = payment(quote(world, 10, asset), 10)
+    operations = [take, Transfer(PAYER, PAYEE, asset, 10)] if is_route else [take]
+    copy(world).do(operations, "carol")
+
+    dates = {"ex_day": TODAY + 1, "record_day": TODAY + 3, "payment_day": TODAY + 4}
+    if asset == SHARE:
+        dividend(world, **dates)
+    else:
+        world.do(AnnounceAction(account("icbc"), salt(), ActionKind.DIVIDEND, USD, 1, CASH, 7, **dates), "icbc")
+    world.wait_until(at(TODAY + 1, 20))
+    world.refuse("late", operations, "carol")
+    copy(world).do(replace(take, cum_only=False), "carol")
+    world.wait_until(at(TODAY + 4, 20))
+    world.do(operations, "carol")
+    assert not world.version.count(Table.CLAIMS)
+
+
+def test_a_network_under_older_rules_has_no_routes():
+    world = founded(rules_version=8)
+    (offer,) = place(world, [Offer("alice", BOND, 1, CNY, 100, 5)])
+    assert quote(world, 1, BOND).obstacle == "routes need rules version 9, and the network runs version 8"
+    world.refuse("not_in_force", TakeOffer(offer.id, PAYER, 1, cum_only=True), "carol")
+    world.do(TakeOffer(offer.id, PAYER, 1), "carol")
 
 
 def test_the_obstacle_says_why_offers_were_not_used():
