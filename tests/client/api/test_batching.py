@@ -2,6 +2,7 @@
 
 import os
 import threading
+import time
 from collections import Counter
 
 import pytest
@@ -236,7 +237,13 @@ async def test_idempotency_key_holds_across_concurrent_calls_and_a_restart(tmp_p
         async with p2pledger.connect(cluster.directory, **options) as ledger:
             (await send_transfer(ledger)).check()
             before, syncs, fsync = await bonds(ledger, "broker-2"), Counter(), os.fsync
-            monkeypatch.setattr(os, "fsync", lambda file: (syncs.update([os.fstat(file).st_ino]), fsync(file)))
+
+            def slow_fsync(file):  # Only calls that arrive during a sync share the next one.
+                syncs.update([os.fstat(file).st_ino])
+                time.sleep(0.02)
+                fsync(file)
+
+            monkeypatch.setattr(os, "fsync", slow_fsync)
             first = await gather(*[send_transfer(ledger, once=f"T-{at % 50}") for at in range(150)])
             assert first[:50] == first[50:100] == first[100:]
             assert len({each.id for each in first}) == 50
