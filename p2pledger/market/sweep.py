@@ -13,8 +13,7 @@ whole table is read once, for the cancellations that have no such row, and whene
 
 From rules version 9 on, a block's budget is small, so that live trades hardly wait for it. It grows with the age of the
 round and with the rows that arrive, so the sweep keeps up with a sustained load. However old a round is, the budget
-stays below a ceiling: catching up is never urgent (``block_budget``). Only records that are costly to retire can need
-more. For those the budget is extended, until the block has removed half as many rows again as have arrived.
+stays below a ceiling: catching up is never urgent (``block_budget``).
 
 The sweep comes before the scheduled tasks, so a retired row is a row of the parent block's state: nothing can change
 and leave in the same block. It is no task, uses none of their budget, and is never a backlog.
@@ -29,7 +28,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import groupby, islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import queries
@@ -71,8 +70,6 @@ A settled trade adds about three rows, and retiring it costs about 25. So at the
 each new one.
 """
 _HOUR_MS: Final = 3_600_000
-_MAX_AGE_MS: Final = 16 * _HOUR_MS
-"""At this age a new row pays for a record that Python retires."""
 _FAULT_COST: Final = BUDGET // 16
 _MIN_INTERVAL_MS: Final = _HOUR_MS
 _MAX_CALENDARS: Final = 256
@@ -126,21 +123,11 @@ def _count_rows(branch: core.Branch, kinds: Sequence[Retention]) -> int:
     return sum(map(branch.count, {kind.row.table for kind in kinds}))
 
 
-class _Allowance(NamedTuple):
-    """A block's budget. It is extended up to ``limit`` while the swept tables have more than ``max_rows`` rows."""
-
-    budget: int
-    limit: int = 0
-    max_rows: int = 0
-
-
-def _choose_allowance(branch: core.Branch, block: BlockContext, plan: Sweep, kinds: Sequence[Retention]) -> _Allowance:
+def _choose_budget(branch: core.Branch, block: BlockContext, plan: Sweep, kinds: Sequence[Retention]) -> int:
     if not block.has(Gate.SPREAD_SWEEP):
-        return _Allowance(BUDGET)
+        return BUDGET
     age_ms = max(0, block.time_ms - plan.started_ms) if plan.started_ms else 0
-    new_rows = max(0, _count_rows(branch, kinds) - plan.row_count) if plan.row_count else 0
-    limit = _BUDGET_PER_NEW_ROW * new_rows * min(age_ms, _MAX_AGE_MS) // _HOUR_MS
-    return _Allowance(block_budget(age_ms, new_rows), limit, plan.row_count - new_rows // 2)
+    return block_budget(age_ms, max(0, _count_rows(branch, kinds) - plan.row_count) if plan.row_count else 0)
 
 
 def run_sweep(branch: core.Branch, block: BlockContext, *, in_bulk: bool = True) -> SweepResult:
@@ -153,13 +140,9 @@ def run_sweep(branch: core.Branch, block: BlockContext, *, in_bulk: bool = True)
     books.put(Horizon, Horizon.key(), Horizon(max(horizon_day(books), first_day)))
     books.post(branch)
     kinds = _kinds(block)
-    budget, limit, max_rows = _choose_allowance(branch, block, plan, kinds)
+    budget = _choose_budget(branch, block, plan, kinds)
     run = _Run(branch, block, kinds, budget, in_bulk and is_compiled(branch))
-    while min(plan.due_ms) <= block.time_ms:
-        if run.spent >= run.budget:
-            if run.spent >= limit or _count_rows(branch, kinds) <= max_rows:
-                break
-            run.budget = min(run.spent + FIRST_BUDGET, limit)
+    while run.spent < budget and min(plan.due_ms) <= block.time_ms:
         plan = run.advance(plan)
     if plan.started_ms and block.has(Gate.SPREAD_SWEEP):
         plan = replace(plan, row_count=_count_rows(branch, kinds))
@@ -197,7 +180,7 @@ class _Run:
         self, branch: core.Branch, block: BlockContext, kinds: Sequence[Retention], budget: int, in_bulk: bool
     ) -> None:
         self._branch, self._block, self._in_bulk = branch, block, in_bulk
-        self._kinds, self.budget = kinds, budget
+        self._kinds, self._budget = kinds, budget
         self._earliest_ms = 0
         self._has_met_unexpired = False
         self._written: set[tuple[Table, bytes]] = set()
@@ -254,10 +237,10 @@ class _Run:
     def _walk(self, kind: Retention, after: bytes, before_ms: int) -> bytes | None:
         """Sweep all rows of a kind after a key."""
         table, prefix = kind.row.table, kind.row.prefix() if issubclass(kind.row, PartRow) else b""
-        while self.spent < self.budget:
+        while self.spent < self._budget:
             if kind.is_in_core and self._in_bulk:
                 after = self._in_core(table, after, before_ms)
-                if self.spent >= self.budget:
+                if self.spent >= self._budget:
                     break
             page = self._branch.scan(table, prefix, after or None, 1)
             if not page:
@@ -275,7 +258,7 @@ class _Run:
         self._has_met_unexpired = False
         while batch := self._next_positions(kind, after):
             while batch:
-                if self.spent >= self.budget:
+                if self.spent >= self._budget:
                     return after
                 after = self._sweep_positions(kind, batch, plan.before_ms)
                 if self._has_met_unexpired:
@@ -322,7 +305,7 @@ class _Run:
 
     def _in_core(self, table: Table, after: bytes, before_ms: int, entries: bytes = b"") -> bytes:
         """Let the compiled core sweep rows until it reaches one that needs Python. Return the last position done."""
-        time_ms, budget = self._block.time_ms, self.budget - self.spent
+        time_ms, budget = self._block.time_ms, self._budget - self.spent
         cost, after, earliest_ms, retired = self._branch.sweep(table, after, time_ms, before_ms, budget, entries)
         self.spent += cost
         self._earliest_ms = min(self._earliest_ms, earliest_ms)

@@ -55,9 +55,39 @@ def test_after_a_long_stop_a_block_retires_little_more_than_the_last_one_entered
     world.now_ms += stopped_hours * HOUR_MS
     enter(world, "settled", 10)
     cost = world.outcome([]).due.swept.cost
-    most = 3 * 10 * (TRADE_COST if backlog == "settled" else CANCELLATION_COST)
-    assert 256 + 10 * TRADE_COST < cost < 256 + most + CANCELLATION_COST
+    assert 256 + 10 * TRADE_COST < cost < 256 + 3 * 10 * TRADE_COST + CANCELLATION_COST
     assert remaining(world) & old
+
+
+def test_a_pass_that_retires_nothing_keeps_to_the_ceiling():
+    world = market(9, retention_days=1)
+    world.checked = world.witnessed = False
+    world.now_ms += DAY_MS - HOUR_MS
+    crossing = Crossing(account("alice"), BOND, CASH, 1, world.height, world.now_ms)
+    write(world, Crossing, {sha256(b"%d" % number).digest(): crossing for number in range(2_000)})
+    world.now_ms += 2 * HOUR_MS
+    world.block()
+    world.now_ms += 16 * HOUR_MS
+    enter(world, "settled", 50)
+    swept = world.outcome([]).due.swept
+    assert not swept.retired
+    assert BUDGET < swept.cost < BUDGET + 3 * 50 * TRADE_COST
+
+
+@pytest.mark.slow
+def test_a_backlog_of_cancellations_keeps_to_the_ceiling_and_drains_in_a_quiet_minute():
+    world = market(9, retention_days=1)
+    world.checked = world.witnessed = False
+    for _ in range(3 * 8):
+        world.now_ms += 3 * HOUR_MS
+        enter(world, "cancelled", 120)
+        assert world.outcome([]).due.swept.cost < BUDGET + 3 * 120 * TRADE_COST + CANCELLATION_COST
+    assert world.version.count(Table.INSTRUCTIONS) > 12 * 120
+    quiet_ms = world.now_ms
+    while sweep.next_work_ms(world.version) <= world.now_ms:
+        world.block(at_ms=world.now_ms + 20)
+    assert world.now_ms < quiet_ms + 60_000
+    assert world.version.count(Table.INSTRUCTIONS) <= 9 * 120
 
 
 def test_a_round_continues_across_the_upgrade(monkeypatch):
@@ -73,12 +103,13 @@ def test_a_round_continues_across_the_upgrade(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("kind", "rules_version", "keeps_up"),
-    [("settled", 9, True), ("cancelled", 9, True), ("settled", 8, False)],
+    ("kind", "rules_version", "ceiling", "keeps_up"),
+    [("settled", 9, 64, True), ("cancelled", 9, BUDGET, True), ("settled", 8, 64, False)],
 )
-def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_version, keeps_up):
+def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_version, ceiling, keeps_up):
     """Every block enters more than the budget without new rows retires, and no empty block helps."""
-    monkeypatch.setattr(sweep, "BUDGET", 64)
+    monkeypatch.setattr(sweep, "FIRST_BUDGET", 4)
+    monkeypatch.setattr(sweep, "BUDGET", ceiling)
     world, counts = market(rules_version, retention_days=1), []
     world.checked = False
     for _ in range(8):
@@ -89,21 +120,9 @@ def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_vers
     assert (max(counts) <= 3 * counts[0]) == keeps_up, counts
 
 
-@pytest.mark.slow
-def test_sustained_cancellations_leave_a_bounded_backlog_with_the_real_budget():
-    world, counts = market(9, retention_days=1), []
-    world.checked = False
-    for _ in range(14):
-        for _ in range(8):
-            world.now_ms += 3 * HOUR_MS
-            enter(world, "cancelled", 120)
-        counts.append(world.version.count(Table.INSTRUCTIONS))
-    assert max(counts[7:]) <= 1.2 * max(counts[:7]), counts
-
-
 def test_records_that_are_no_instructions_keep_up_too(monkeypatch):
     """Python reads all crossings in each pass, and retires one at seven times the cost of a side."""
-    monkeypatch.setattr(sweep, "BUDGET", 64)
+    monkeypatch.setattr(sweep, "FIRST_BUDGET", 4)
     world, counts = market(9, retention_days=1), []
     world.checked = False
     for _ in range(12 * 8):
