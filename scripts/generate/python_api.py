@@ -425,23 +425,25 @@ column one value for all rows.
 
 | column | meaning |
 |---|---|
-| `by` | your account that sends the side |
+| `by` | your account that sends the side. For a customer's trade, give its sub-account, such as `broker-1/Alice` |
 | `own_reference` | your reference of the booking |
 | `seller`, `buyer` | the two accounts. For the other firm, its name is enough |
 | `security`, `quantity` | the delivery |
 | `amount`, `money` | the total price. An amount of 0 delivers free of payment, and needs no `money` |
-| `trade_day`, `settle_day` | texts or dates |
+| `trade_day`, `settle_day` | texts or dates. A spreadsheet's serial number is refused |
 | `counterparty` | optional if `by` is the seller or the buyer |
 | `reference`, `calendar`, `tolerance`, `venue`, `otc` | optional, as in [`instruct`](matching-rules.md) |
 
-- Amounts are texts, integers or Decimals. A float is refused, so read a file with `dtype=str`.
-- None, NaN and "" are missing values.
+- Amounts and tolerances are in whole units, as texts, integers or Decimals. A float is refused, so read a file with
+  `dtype=str`.
+- None, NaN, and empty or blank texts are missing values.
 - A bad cell or an unknown name raises `InvalidInput` with its row, before anything is sent.
 - A side that the ledger refuses does not affect the others.
 - An outcome that is `ok` means that the side has entered, not that it has matched.
 - After a crash or `PartlyDone`, repeat the whole call. A side that has entered is then refused with
   `identifier_used`. So is a new trade under a used reference.
 - For sides with charges or further legs, give `instruct` items to `each_of`. They share signatures too.
+  It does not compare its items: of two with one own reference, the ledger refuses one with `identifier_used`.
 - An [external signer](../integrating/keys.md) signs each side separately, since it must see each one.
 
 ## Low-level client

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from datetime import date
 from functools import cache, partial
 from typing import Any, Final
 
@@ -223,9 +225,15 @@ def _parse_cell(name: str, parse: Callable[[Cell, bytes], Any], cell: Cell, asse
         if isinstance(cell, str) and _ZERO.fullmatch(cell):
             return 0
         raise InvalidInput("field money is missing", code="missing_field")
-    if name in _DATES and isinstance(cell, str) and (digits := cell.strip()).isdecimal():
-        if len(digits) != len("YYYYMMDD"):
-            why = "spreadsheets and programs count days from different dates"
-            raise InvalidInput(f"{cell[:40]} is not a date", why=why, hint="Write it as 2027-01-06", code="bad_field")
-        cell = f"{digits[:4]}-{digits[4:6]}-{digits[6:]}"
+    if name in _DATES and isinstance(cell, str) and cell.strip().isnumeric():
+        cell = _parse_compact_date(cell.strip()).isoformat()
     return parse(cell, asset)
+
+
+def _parse_compact_date(number: str) -> date:
+    """Parse a date such as 20270106, and refuse any other number."""
+    if len(number) == len("YYYYMMDD"):
+        with suppress(ValueError):
+            return date.fromisoformat(number)
+    why = "spreadsheets and programs count days from different dates"
+    raise InvalidInput(f"{number[:40]} is not a date", why=why, hint="Write it as 2027-01-06", code="bad_field")

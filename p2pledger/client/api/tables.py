@@ -99,7 +99,7 @@ def _blank_as_missing(text: str) -> str:
 def _read_cell(name: str, value: Any) -> Cell:
     if type(value) is int and value.bit_length() <= 64:
         return str(value)
-    if type(value).__name__ in _MISSING_TYPES or (isinstance(value, float) and value != value):
+    if type(value).__name__ in _MISSING_TYPES or _is_nan(value):
         return ""
     if isinstance(value, datetime):
         if value.time() != time():
@@ -111,4 +111,8 @@ def _read_cell(name: str, value: Any) -> Cell:
     cell = normalise_value(name, value)
     if not isinstance(cell, str | bytes | bool):
         raise InvalidInput(f"field {name} is {repr(value)[:60]}", hint="Give a single value", code="bad_field")
-    return cell
+    return _blank_as_missing(cell) if isinstance(cell, str) else cell
+
+
+def _is_nan(value: Any) -> bool:
+    return value.is_nan() if isinstance(value, Decimal) else isinstance(value, float) and value != value

@@ -4,6 +4,7 @@ import asyncio
 import subprocess
 import sys
 from datetime import UTC, datetime
+from decimal import Decimal
 
 import pytest
 import trio
@@ -93,7 +94,10 @@ async def test_a_bad_table_is_reported_before_anything_is_sent():
             ({"trade_day": "46391"}, "bad_field"),
             ({"settle_day": "06012027"}, "bad_field"),
             ({"settle_day": "00046393"}, "bad_field"),
+            ({"settle_day": "\N{SUPERSCRIPT TWO}"}, "bad_field"),
             ({"own_reference": " "}, "missing_field"),
+            ({"own_reference": type("Text", (str,), {})(" ")}, "missing_field"),
+            ({"own_reference": Decimal("NaN")}, "missing_field"),
             ({"security": "XS0000000009@CSDC"}, "unknown_asset"),
         ]:
             with requests_of(ledger) as requests, pytest.raises(InvalidInput, match="row 2") as raised:
