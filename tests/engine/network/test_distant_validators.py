@@ -18,7 +18,10 @@ from p2pledger.primitives.chain.messages import (
     VoteMessage,
     decode_message,
 )
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Vote, VoteKind
+from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
+from tests.engine.network.test_last_vote import finalised_view
 
 pytestmark = pytest.mark.slow
 
@@ -202,3 +205,26 @@ def test_a_slow_collector_that_passes_delays_nobody_for_long_and_shifts_no_blame
     assert not any(
         one.peer.node.leader_reports[other.identity.node_key].is_skipped for one in honest for other in honest
     )
+
+
+@pytest.mark.parametrize("delay_ms", [1, 300])
+def test_validators_that_ended_an_epoch_by_different_certificates_come_to_rest(delay_ms):
+    """One gets the finalise votes for the epoch's last block. The others finalise it through a closing block."""
+    network = SmallNetwork(replace(genesis_of(4, Parameters(epoch_blocks=6)), rules=9))
+    network.found()
+    network.submit(0, network.transfer())  # Block 5. The empty block 6 leaves no work for the next epoch.
+    while network.peers[0].node.view < 6:
+        network.run(1)
+    view = network.peers[0].node.view
+    signers = [network.peers[0].node.validators.signer_index(key.public_key) for key in NODE_KEYS[:4]]
+    alone = signers.index((view + 3) % 4)
+    network.is_dropped = lambda _, to, payload: finalised_view(payload) == view and to != alone
+    while not all(peer.node.validators.epoch for peer in network.peers):
+        network.run(1)
+        assert network.now_ms < network.genesis.time_ms + 10_000
+    assert len({peer.node.newest_certificates()[0].view for peer in network.peers}) == 2
+    network.is_dropped, network.delay_ms = lambda *_: False, delay_ms
+    network.run(30_000)
+    sent = network.sent
+    network.run(30_000)
+    assert network.sent == sent

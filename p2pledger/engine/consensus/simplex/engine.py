@@ -532,10 +532,12 @@ class Simplex(Engine):
         elif epoch <= self._epoch:
             # Whoever speaks of an epoch that is over is behind: what ended it leads on.
             ended_it = self._previous_epoch_certificate if epoch == self._epoch - 1 else None
-            if ended_it is not None and isinstance(event, CertificateArrived):
-                if event.certificate.kind is VoteKind.FINALISE and event.certificate.view >= ended_it.view:
-                    ended_it = None  # It has that already. Over a slow link, two nodes would echo it for ever.
-            self._send_catch_up(event.sender, *(() if ended_it is None else (ended_it,)))
+            shown = event.certificate if isinstance(event, CertificateArrived) else None
+            if ended_it and shown and shown.kind is VoteKind.FINALISE and shown.view >= ended_it.view:
+                # It has ended that epoch too. Over a slow link, two nodes would answer each other's proof for ever.
+                self._send_catch_up(event.sender, omitted=ended_it)
+            else:
+                self._send_catch_up(event.sender, *(() if ended_it is None else (ended_it,)))
         return False
 
     def _is_past_epoch_end(self, height: int) -> bool:
@@ -1232,7 +1234,7 @@ class Simplex(Engine):
         said = certificate.kind, certificate.view, certificate.block
         return any((own.kind, own.view, own.block) == said for own in self.newest_certificates())
 
-    def _send_catch_up(self, sender: bytes, *first: Certificate) -> None:
+    def _send_catch_up(self, sender: bytes, *first: Certificate, omitted: Certificate | None = None) -> None:
         """[D] Send the newest certificates, at a bounded rate, to a peer whose message is for a past view.
 
         Not while this node itself has just moved: the peer's message then crossed our own certificate on the way.
@@ -1245,7 +1247,7 @@ class Simplex(Engine):
         if len(self._catch_up_sent_ms) >= 1_024:
             self._catch_up_sent_ms.clear()
         self._catch_up_sent_ms[sender] = self._now_ms
-        newest = [certificate for certificate in self.newest_certificates() if certificate not in first]
+        newest = [each for each in self.newest_certificates() if each not in first and each != omitted]
         self._out.extend(Send(sender, certificate) for certificate in (*first, *newest))
 
     def _resend(self) -> None:
