@@ -24,6 +24,7 @@ from p2pledger.primitives.errors import BadConfiguration
 
 __all__ = [
     "VIEW_FILE",
+    "check_vote_position",
     "has_later_vote",
     "is_marked_original",
     "mark_original",
@@ -102,15 +103,25 @@ def _read_position(directory: Path, view: int) -> tuple[int, ...]:
     return position if view and position[:1] == (view,) else (view, 0, 0)
 
 
-def require_newest_votes(directory: Path, view: int, floor: int = 0, count: int = 0) -> None:
+def require_newest_votes(directory: Path, view: int, first_view: int = 0, count: int = 0) -> None:
     """Record the ``vote_log_position`` in a marked directory. Call it at each start and stop, and every few seconds.
 
-    Raises BadConfiguration ``old_vote_log`` if a later position was recorded before. The inode would not reveal an
-    overwritten file. Without ``floor`` and ``count``, only the highest view is compared.
+    Raises like ``check_vote_position``.
     """
-    noted, position = _read_voted_view(directory), (view, floor, count)
+    if check_vote_position(directory, view, first_view, count) and (directory / ORIGINAL_MARKER_FILE).exists():
+        _write_voted_view(directory, view)  # First, because a position counts only if it has the recorded view.
+        write_durably(directory / _POSITION_FILE, _POSITION.pack(view, first_view, count))
+
+
+def check_vote_position(directory: Path, view: int, first_view: int, count: int) -> bool:
+    """Return whether a ``vote_log_position`` is later than the recorded one.
+
+    Raises BadConfiguration ``old_vote_log`` if it is earlier. The inode would not reveal an overwritten file. If
+    ``first_view`` and ``count`` are 0, only the highest view is compared.
+    """
+    noted, position = _read_voted_view(directory), (view, first_view, count)
     noted_position = _read_position(directory, noted)
-    if view < noted or ((floor or count) and position < noted_position):
+    if view < noted or ((first_view or count) and position < noted_position):
         ends = f"it ends with view {view}, and this key has voted up to view {noted}"
         raise BadConfiguration(
             "this validator's vote log was replaced by an older copy",
@@ -119,9 +130,7 @@ def require_newest_votes(directory: Path, view: int, floor: int = 0, count: int 
             hint="Restore the newest vote log, or give the node a new key with: p2pledger node rekey",
             code="old_vote_log",
         )
-    if position > noted_position and (directory / ORIGINAL_MARKER_FILE).exists():
-        write_durably(directory / _POSITION_FILE, _POSITION.pack(*position))
-        _write_voted_view(directory, view)
+    return position > noted_position
 
 
 def record_later_vote(directory: Path, key: bytes) -> None:

@@ -5,7 +5,7 @@ vote, so nobody can silence a validator whose log is whole: each vote is durable
 
 The validator withholds its votes until all other validators have answered, or for a short time after some have. It
 never waits for one in particular, so a network starts from cold. Later answers are ignored, since they may show votes
-of this run. A peer knows the last vote that it got directly and those in its newest certificates. So this catches most
+of this run. A peer knows the last votes that it got directly and those in its newest certificates. So this catches most
 cases, and a new key remains the safe way.
 """
 
@@ -38,7 +38,7 @@ Votes may be relayed, so the node need not have sessions with a quorum.
 """
 _MAX_DEPARTED_VOTES: Final = 2_048
 _MAX_VOTES: Final = 8
-_MAX_KEPT_VOTES: Final = 4
+_MAX_KEPT_VOTES: Final = 6
 
 
 class LastVotes(PeerProtocol):
@@ -73,12 +73,8 @@ class LastVotes(PeerProtocol):
         return Answer(query.request, "", (tuple(vote.encode() for vote in self._votes_of(session)[:_MAX_VOTES]),))
 
     def _votes_of(self, session: PeerSession) -> list[Vote]:
-        """Return the newest known votes of a session's validator. They are unverified; the requester checks them.
-
-        The last one received comes first. The highest view need not be the last, since some votes are cast in advance.
-        """
-        votes = [] if session.last_vote is None else [session.last_vote]
-        votes += self._departed_votes.get(session.key) or ()
+        """Return the newest known votes of a session's validator. They are unverified; the requester checks them."""
+        votes = [*session.recent_votes, *(self._departed_votes.get(session.key) or ())]
         validators = self._node.validators
         signer = validators.signer_index(session.key)
         for each in sorted(self._node.newest_certificates(), key=lambda each: abs(each.view - self._node.view)):

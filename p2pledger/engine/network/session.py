@@ -2,20 +2,43 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.rate_limits import RequestPacer, TokenBucket
 from p2pledger.primitives.bounded_map import BoundedMap
-from p2pledger.primitives.chain.votes import Vote
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.responses.releases import NodeRelease
 
 __all__ = ["PeerSession"]
 
 _MAX_KNOWN_BLOCKS: Final = 512
+
+
+class RecentVotes:
+    """The newest votes that a peer has sent of its own, unverified (``last_vote.py``).
+
+    It keeps the last and the highest of each kind, because some votes are cast in advance and others are resent.
+    """
+
+    __slots__ = ("_highest", "_last")
+
+    def __init__(self) -> None:
+        self._last: dict[VoteKind, Vote] = {}
+        self._highest: dict[VoteKind, Vote] = {}
+
+    def add(self, vote: Vote) -> None:
+        self._last[vote.kind] = vote
+        if (highest := self._highest.get(vote.kind)) is None or vote.view > highest.view:
+            self._highest[vote.kind] = vote
+
+    def __iter__(self) -> Iterator[Vote]:
+        return chain(self._last.values(), self._highest.values())
 
 
 @dataclass(slots=True)
@@ -43,8 +66,7 @@ class PeerSession:
     pings_left: int = 0
     probe_due_ms: int = 0
     """When to repeat an unanswered probe (``freshness.py``)."""
-    last_vote: Vote | None = None
-    """The last vote received from the other end, unverified (``last_vote.py``)."""
+    recent_votes: RecentVotes = field(default_factory=RecentVotes)
     release: NodeRelease | None = None
     """The release that the other end runs (``peer_reports.py``)."""
     release_asked_ms: int = 0

@@ -25,6 +25,7 @@ from p2pledger.engine.directory.config import (
     load_genesis,
     load_keypair,
 )
+from p2pledger.engine.directory.restore_detection import check_vote_position
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import build_validator_proof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
@@ -231,13 +232,15 @@ def lagging_index_height(directory: Path, first: int, final: int) -> int | None:
 def prune_directory(directory: Path, keep_blocks: int) -> int:
     """Prune a stopped node once, and return the number of deleted blocks.
 
-    Raises like ``Store.open`` and ``Pruner.prune``.
+    Raises like ``Store.open``, ``check_vote_position`` and ``Pruner.prune``.
     """
     config, genesis = replace(load_config(directory), keep_blocks=keep_blocks).check(), load_genesis(directory)
     allow_installed(directory, genesis)
     snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     key, name = load_keypair(directory).public_key, "p2pledger node storage prune"
     with Store.open(directory, network_id=genesis.network_id, node_key=key, name=name, fresh=False) as store:
+        if store.has_complete_vote_log:  # Pruning could hide that votes are missing.
+            check_vote_position(directory, *store.vote_log_position())
         blocks = Pruner(config, genesis, store, snapshots).prune()
         if store.first_height > 1:
             if not blocks:  # An earlier pruning may have left files to a backup.

@@ -100,6 +100,8 @@ _OPEN_CHECK_BLOCKS: Final = 16
 """The number of newest final blocks whose rows are read when the store is opened."""
 _OPEN_CHECK_LINKS: Final = 4_096
 """The number of newest final blocks whose parent links are checked when the store is opened."""
+_POSITION_VIEWS: Final = 256
+"""The views whose votes ``vote_log_position`` counts: several times as many as a validator can pass in advance."""
 _OPEN_CHECK_VOTES: Final = 8_192
 """The number of newest votes that are checked when the store is opened.
 
@@ -808,13 +810,15 @@ class Store:
         return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
 
     def vote_log_position(self) -> tuple[int, int, int]:
-        """Return the highest view, the view below which votes are pruned, and the number of votes from there on.
+        """Return the highest view, the first of the recent views that are not pruned, and their number of votes.
 
-        As a tuple it grows with every vote. The highest view alone does not, since some votes are cast in advance.
+        As a tuple it never decreases. It grows with the votes that follow one cast in advance, as the highest view
+        alone does not.
         """
-        view, floor = self.highest_voted_view(), self._votes.meta("floor") or b""
-        [count] = self._votes.row("SELECT count(*) FROM votes WHERE view >= ?", (floor,)) or (0,)
-        return view, int.from_bytes(floor, "big"), count
+        view = self.highest_voted_view()
+        first = max(view - _POSITION_VIEWS, pruning.read_meta_number(self._votes, "floor"))
+        [count] = self._votes.row("SELECT count(*) FROM votes WHERE view >= ?", (to_u64(first),)) or (0,)
+        return view, first, count
 
     def finalisation_after(self, epoch: int, view: int) -> CertificateRecord | None:
         """Return an epoch's first stored finalisation within the 256 views after ``view``, or None."""

@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from p2pledger.engine.directory import restore_detection
 from p2pledger.engine.directory.config import KEY_FILE
 from p2pledger.engine.directory.restore_detection import (
     VIEW_FILE,
@@ -100,3 +101,31 @@ def test_an_older_vote_log_is_refused_although_it_has_the_same_highest_view(tmp_
             run()
         (folder / "votes.db").write_bytes(newest)
     run()
+
+
+def test_the_position_of_a_vote_log_is_read_in_bounded_work(tmp_path):
+    """A running validator reads it every two seconds, and holds the lock of ``votes.db`` meanwhile."""
+
+    def steps_after(views):
+        store.commit([VoteRecord(0, view, 1, bytes(32), b"vote") for view in views])
+        steps = []
+        store._votes._sqlite.set_progress_handler(lambda: steps.append(0), 10)
+        store.vote_log_position()
+        store._votes._sqlite.set_progress_handler(None, 0)
+        return len(steps)
+
+    with closing(open_store(tmp_path / "node")) as store:
+        short, long = steps_after(range(1, 1_000)), steps_after(range(1_000, 20_000))
+    assert long <= 2 * short + 10
+
+
+def test_a_crash_between_the_two_progress_files_forgets_no_position(tmp_path, monkeypatch):
+    (tmp_path / KEY_FILE).write_text("key")
+    mark_original(tmp_path)
+    require_newest_votes(tmp_path, 33, 0, 6)
+    with monkeypatch.context() as patch:
+        patch.setattr(restore_detection, "write_durably", lambda *_: None)
+        require_newest_votes(tmp_path, 37, 0, 7)
+    with pytest.raises(BadConfiguration, match="older copy"):
+        require_newest_votes(tmp_path, 33, 0, 4)
+    require_newest_votes(tmp_path, 37, 0, 7)

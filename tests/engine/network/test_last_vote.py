@@ -9,10 +9,10 @@ from p2pledger.engine.network.effects import SessionOpened
 from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN, REQUEST_ID
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.primitives.chain.messages import Answer, VoteMessage
+from p2pledger.primitives.chain.messages import Answer, CertificateMessage, VoteMessage, decode_message
 from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.votes import Vote, VoteKind
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
 
 
@@ -130,3 +130,42 @@ def test_a_vote_that_was_cast_in_advance_does_not_hide_a_later_one() -> None:
     network.restart(leader)
     network.run(4_000)
     assert network.silenced == [leader]
+
+
+def finalised_view(payload):
+    """Return the view of a finalise vote or certificate; otherwise None."""
+    match decode_message(payload):
+        case VoteMessage(data):
+            said = Vote.decode(data)
+        case CertificateMessage(data):
+            said = Certificate.decode(data)
+        case _:
+            return None
+    return said.view if said.kind is VoteKind.FINALISE else None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stall_ms", [400, 700])
+def test_a_resent_vote_does_not_hide_a_later_proposal(stall_ms):
+    """The finalise votes of one view are lost, and two validators crash. The first resend is after 500 ms."""
+    network = Asking(replace(genesis_of(), rules=9))
+    network.found()
+    node = network.peers[0].node
+    view = node.view + 1
+    signers = [node.validators.signer_index(key.public_key) for key in NODE_KEYS[:4]]
+    leader, _, *others = (signers.index((view + later) % 4) for later in range(4))
+    network.is_dropped = lambda sender, _, payload: sender in others and finalised_view(payload) == view - 1
+    network.submit(0, network.transfer())
+    while network.peers[leader].node.view < view:
+        network.run(1)
+    older = deepcopy(network.disks[leader])
+    for number in others:
+        network.crash(number)
+    network.trade(leader, stall_ms)
+    sent = network.votes(leader)
+    network.crash(leader)
+    network.disks[leader] = older
+    network.restart(leader)
+    network.trade(leader, 4_000)
+    proposed = {v.block for v in sent + network.votes(leader) if (v.view, v.kind) == (view, VoteKind.NOTARISE)}
+    assert (network.silenced, len(proposed)) == ([leader], 1)

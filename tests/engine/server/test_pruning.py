@@ -353,3 +353,15 @@ def test_pruning_waits_for_the_lowest_hold_and_reports_it(tmp_path: Path) -> Non
     with pytest.raises(P2PLedgerError, match="a hold that cannot be read"):
         prune_directory(config.directory, 15)
     assert usage_of(config.directory).first_height == 40
+
+
+@pytest.mark.slow
+def test_an_older_vote_log_is_not_pruned(tmp_path: Path) -> None:
+    """Its position would then look newer, and the validator would vote with it."""
+    config = grown(tmp_path)
+    mark_original(config.directory)
+    with store_of(config) as store:
+        view, first_view, count = store.vote_log_position()
+    require_newest_votes(config.directory, view, first_view, count + 1)
+    with pytest.raises(P2PLedgerError, match="older copy"):
+        prune_directory(config.directory, 1)
