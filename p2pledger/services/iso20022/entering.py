@@ -320,6 +320,8 @@ class Gateway:
             elif await self._is_there(request, instruct):
                 return False
         if objection:
+            if self._was_entered(request, instruct.id):  # It has retired, and no index remembers it.
+                return False
             raise objection
         # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
         self.inbox.mark_sent(message.number, request.tx_id)

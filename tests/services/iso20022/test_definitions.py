@@ -2,16 +2,19 @@
 
 import subprocess
 import sys
+from dataclasses import replace
 from hashlib import sha256
 
 import pytest
 
+from p2pledger.client.access.consortium import Consortium
 from p2pledger.client.api.client import Client, TimedOut
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW
 from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import at_noon
 from tests.services.iso20022.back_office import Office
+from tests.services.iso20022.test_other_features import LOAN, advance, enter_both
 
 SCHEMA = """<schema xmlns="http://www.w3.org/2001/XMLSchema" targetNamespace="urn:iso:std:iso:20022:tech:xsd:{}">
 <element name="Document"><complexType><sequence><any processContents="skip"/></sequence></complexType></element>
@@ -132,3 +135,27 @@ def test_a_malformed_bylaw_of_older_rules_is_reported(tmp_path):
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "not VERSION=SHA256, so only these apply: sese.020.001.08" in done.stderr
     assert "sese.023.001.11 is not among" in done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", ["", "\n"], ids=["same bytes", "other bytes"])
+def test_a_vote_rejects_no_instruction_that_has_settled_and_left_the_duplicate_window(ending):
+    parameters = replace(Consortium.make(1).genesis.parameters, retention_days=1, duplicate_window_days=1)
+    with Cluster(1, seed=7, processes=False, parameters=parameters) as cluster:
+        office = Office(cluster.directory, at_noon(cluster))
+        enter_both(office, "OLD", 1, 2, *LOAN)
+        cluster.ledger().market.settle(by="broker-1", instruction="OLD").check()
+        for _ in range(2):
+            advance(cluster, 4)
+        assert office.send(office.file("OLD", *LOAN))["outcome"] == "duplicate"
+        (folder := cluster.directory / "messages" / "xsd").mkdir()
+        files = [folder / f"{name}.xsd" for name in ("sese.023.001.12", "sese.024.001.12")]
+        for path in files:
+            path.write_text(SCHEMA.format(path.stem))
+        (cluster.directory / SETTINGS_FILE).write_text('schemas = "xsd"')
+        proposal = office.run("network", "definitions", *files, has_directory=False).data
+        vote(office, cluster.nodes[0], proposal, 1)
+        path = office.file("OLD", *LOAN)
+        path.write_text(path.read_text() + ending)
+        line = office.send(path)
+        assert line["outcome"] == "duplicate", office.run("message", "out", "rejection", line["number"])
