@@ -185,3 +185,45 @@ def test_a_text_is_checked_before_signing_and_after_retirement(network, tmp_path
     wait_until(has_retired, timeout_s=30)
     assert "a later margin agreement" in check("loan.txt")
     assert "with its margin agreement" in check("second.txt")
+
+
+@pytest.fixture
+def own_cluster(tmp_path):
+    (tmp_path / "loan.json").write_text(json.dumps(loan()))
+    with sync.Cluster(1, seed=7, processes=False) as cluster:
+        yield cluster
+
+
+@pytest.mark.slow
+def test_a_request_that_only_signs_the_posted_contract_has_no_note(own_cluster, p2pledger, tmp_path):
+    text, draft, home = tmp_path / "loan.txt", tmp_path / "loan.draft", ("-d", own_cluster.directory)
+    hire_clerks(own_cluster, tmp_path)
+    words = "contract", "agree", tmp_path / "loan.json", "--by", "broker-2", "--with", "broker-1"
+    assert p2pledger(*words, "--write-text", text, "--draft", draft, *home).code == 0
+    done = p2pledger("draft", "post", draft, "--by", "broker-2", "--unsigned", *home)
+    assert done.code == 0, done.talk
+    [posted] = own_cluster.ledger("broker-2").drafts("broker-2")
+    signing = "draft", "sign", posted.id.hex(), "broker-1", "--for-approval", "--json", "-d", tmp_path / "ann"
+    request = p2pledger(*signing).values["id"]
+    found = p2pledger("contract", "check", text, "--draft", request, "--json", "-d", tmp_path / "ben").values
+    assert (found["fault"], found["notes"]) == ("", [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("by_library", [False, True], ids=["command", "library"])
+def test_a_repeated_request_whose_contract_has_ended_returns_the_first(own_cluster, p2pledger, tmp_path, by_library):
+    def request():
+        if by_library:
+            with sync.connect(tmp_path / "ann") as ledger:
+                return ledger.request_approval([("end_contract", {"contract": contract})], once="E").id.hex()
+        words = "contract", "end", "--contract", "L-1", "--for-approval", "--once", "E", "--json"
+        return p2pledger(*words, "-d", tmp_path / "ann").values["id"]
+
+    terms, home = encode_terms(json.dumps(loan() | {"contractID": "L-1"}).encode()), ("-d", own_cluster.directory)
+    contract = own_cluster.ledger().do("agree_contract", by="broker-1", other="broker-2", terms=terms).check().made
+    hire_clerks(own_cluster, tmp_path)
+    first = request()
+    assert p2pledger("account", "approval", "approve", first, "-d", tmp_path / "ben").code == 0
+    [posted] = own_cluster.ledger("broker-2").drafts("broker-2")
+    assert p2pledger("draft", "sign", posted.id.hex(), "broker-2", *home).code == 0
+    assert request() == first

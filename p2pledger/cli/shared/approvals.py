@@ -54,7 +54,8 @@ def request_approval(
 ) -> None:
     """Post and print a request for the steps that ``build`` returns. ``terms`` go to ``ApprovalQueue.prepare``.
 
-    If the steps cannot be built any more, the command may be a repeat of an executed request of the account ``by``.
+    If the steps cannot be built or signed any more, the command may be a repeat of an executed request. ``by`` names
+    its account, if that is known.
     """
     import time
 
@@ -62,11 +63,11 @@ def request_approval(
         queue.warn = warn
         try:
             steps = await build(queue.client)
+            return await queue.prepare(steps, time.time_ns() // 1_000_000 + remote.ahead_ms(), **terms)
         except InvalidInput:
             if first := await queue.find_repeated(by, terms.get("once", ""), terms.get("content", b"")):
                 return first
             raise
-        return await queue.prepare(steps, time.time_ns() // 1_000_000 + remote.ahead_ms(), **terms)
 
     print_request(with_queue(remote, node, timeout_s, prepare), as_json)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field
 from datetime import timedelta
 from functools import partial
@@ -77,7 +78,8 @@ class ApprovalRequest:
 
     ``descriptions`` has each step in words. ``counts`` and ``totals`` cover the pending steps. After ``approve``,
     ``refusals`` has the outcomes of the steps that the ledger refused, by number. ``key_names`` names the signers.
-    ``operations`` has those of the pending steps, and of the drafts that these post or sign.
+    ``operations`` has those of the pending steps, and of the drafts that these post. A signature on a posted draft is
+    replaced by that draft's operations.
     """
 
     line: ApprovalLine
@@ -165,7 +167,8 @@ class ApprovalQueue:
             describer.securities = await fetch_security_names(self.client, describer.assets())
             account = escape_invisible(names.name_of(line.by) or line.by.hex())
             words = describer.texts(names), describer.counts(), describer.totals(names)
-            key_names, operations = await fetch_key_names(self.client, line.by), tuple(describer.pending_operations())
+            key_names, pending = await fetch_key_names(self.client, line.by), describer.pending_operations()
+            operations = tuple(x for x in pending if not (isinstance(x, SignDraft) and describer.drafts.get(x.draft)))
             return ApprovalRequest(line, account, found.lines, *words, key_names=key_names, operations=operations)
 
         return await self._read(partial(run_with_display, self.client, self.names, describe))
@@ -233,12 +236,24 @@ class ApprovalQueue:
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique))
 
     async def find_repeated(self, who: str, once: str, content: bytes) -> ApprovalRequest | None:
-        """Return an account's complete request with this key and content, without building its steps again."""
-        by = self.names.find_account(who) if who and once and content else None
-        for line in (await self.for_party(by)).lines if by else ():
-            if (line.by, line.salt) == (by, _salt_of(once, content).hex()) and line.status != "incomplete":
-                return await self.get(line.id)
+        """Return an account's complete request with this key and content, without building its steps again.
+
+        Without ``who``, search the known accounts whose policy has a local key.
+        """
+        if not (once and content):
+            return None
+        for by in filter(None, [self.names.find_account(who)]) if who else await self._find_own_accounts():
+            for line in (await self.for_party(by)).lines:
+                if (line.by, line.salt) == (by, _salt_of(once, content).hex()) and line.status != "incomplete":
+                    return await self.get(line.id)
         return None
+
+    async def _find_own_accounts(self) -> list[bytes]:
+        found = []
+        for account in dict.fromkeys(self.names.accounts.values()):
+            with suppress(RequestFailed):  # The account is gone, or belongs to another firm of a closed network.
+                found += [account] if (await self._local_keys(account))[1] else []
+        return found
 
     async def _find_first(self, by: bytes, salt: bytes) -> bytes:
         """Return the complete request with a salt's idempotency key, if any. An interrupted one is withdrawn."""
@@ -413,7 +428,7 @@ class ApprovalCalls(LedgerBase):
         A step is the name and the fields that ``do`` takes, or an unsigned draft. Repeating the call with the same
         ``once``, or else with the same drafts, returns the first request. Raises ``Refused``.
         """
-        transactions, content = [], sha256()
+        transactions, content, by = [], sha256(), ""
         failure: InvalidInput | None = None
         for step in steps:
             if isinstance(step, Draft):
@@ -424,19 +439,24 @@ class ApprovalCalls(LedgerBase):
             try:
                 transactions.append(await self._read_with_retry(build))
             except InvalidInput as error:  # The first request may have ended the step's subject.
-                by = step[1].get("by")
-                if not once or not isinstance(by, str):
+                if not once:
                     raise
-                failure = failure or error
+                named, failure = step[1].get("by"), failure or error
+                by = by or (named if isinstance(named, str) else "")
             content.update(request_digest([step]))
         queue, once = await self._approval_queue(timeout_s), idempotency_key(steps, once)
         digest = b"" if all(isinstance(step, Draft) for step in steps) else content.digest()
-        if failure:
-            if first := await queue.find_repeated(str(by), once, digest):
-                return first
-            raise failure
         draft_ids = [step.id if isinstance(step, Draft) else b"" for step in steps]
-        return await queue.prepare(transactions, self._now_ms, deadline, note, once, digest, draft_ids=draft_ids)
+        if failure is None:
+            try:
+                return await queue.prepare(
+                    transactions, self._now_ms, deadline, note, once, digest, draft_ids=draft_ids
+                )
+            except InvalidInput as error:  # An ended subject has no signers.
+                failure = error
+        if first := await queue.find_repeated(by, once, digest):
+            return first
+        raise failure
 
     @checks_arguments
     async def approvals(self, who: str, *, ended: bool = False) -> list[ApprovalRequest]:
