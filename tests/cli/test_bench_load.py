@@ -202,6 +202,12 @@ def test_bench_finality_takes_the_same_workloads(p2pledger: Command, workload: s
 
 
 @pytest.mark.slow
+def test_bench_finality_measures_given_rates_beside_other_arrivals(p2pledger: Command) -> None:
+    done = p2pledger("bench", "finality", "--rates", 40, "--arrivals", "poisson:30", *SHORT, "--runs", 1, "-n", 1)
+    assert (done.code, "poisson:30" in str(done), "fixed:40" in str(done)) == (0, True, True), done
+
+
+@pytest.mark.slow
 def test_bench_storage_does_not_weigh_refused_trades(p2pledger: Command) -> None:
     done = p2pledger("bench", "storage", "--workload", "mine.py:too_dear", "--trades", 5, "-n", 1, "--runs", 1)
     assert (done.code, "insufficient_free" in done.talk) == (1, True)

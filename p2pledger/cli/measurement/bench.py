@@ -386,6 +386,7 @@ def _phases_table(phases: Sequence[Phase]) -> str:
 @app.command("finality")
 @benchmark_command
 def bench_finality(
+    context: typer.Context,
     rates: Annotated[
         str,
         typer.Option(
@@ -397,7 +398,7 @@ def bench_finality(
         typer.Option(
             "--arrivals",
             metavar="HOW",
-            help="Add a row with another arrival pattern: poisson:R, ramp:A-B, burst:R,N or trace:FILE.",
+            help="A row of poisson:R, ramp:A-B, burst:R,N or trace:FILE. It replaces the default rates.",
         ),
     ] = None,
     workload: Annotated[
@@ -481,8 +482,9 @@ def bench_finality(
         investors=investors,
     )
     ways = list(arrivals or [])
-    if not ways:
-        ways = [f"fixed:{rate.strip()}" for rate in rates.split(",")]
+    source = context.get_parameter_source("rates")
+    if not ways or (source is not None and source.name != "DEFAULT"):
+        ways += [f"fixed:{rate.strip()}" for rate in rates.split(",")]
     results = measure_into(folder_of("finality", out), partial(measure_finality, Settings(tuple(ways), runs, plan)))
     show(results, as_json)
 
