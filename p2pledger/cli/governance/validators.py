@@ -113,7 +113,7 @@ def attendance(common: Common) -> None:
 
     async def ask() -> tuple[str, Fields]:
         async with RemoteNetwork(common.directory).connect(node=common.node) as client:
-            return client.node.name, Fields(await client.query("attendance"), what="attendance", count=3)
+            return client.node.name, Fields(await client.query("attendance", 1), what="attendance", count=3)
 
     asked, answer = trio.run(ask)
     since_ms, checks_proposals = answer.integer("since_ms"), bool(answer.integer("checks_proposals"))
@@ -123,8 +123,8 @@ def attendance(common: Common) -> None:
         validators = [{**asdict(line), "key": line.key.hex()} for line in lines]
         emit("p2pledger.validators.attendance/1", {**about, "validators": validators})
         return
-    rows = [(line.name, line.proposed, line.missed, line.withheld, line.excused, short_id(line.key)) for line in lines]
-    print_rows(("name", ">proposed", ">missed", ">withheld", ">excused", "key"), rows)
+    rows = [(x.name, x.proposed, x.missed, x.withheld, x.excused, short_id(x.key), x.passed) for x in lines]
+    print_rows(("name", ">proposed", ">missed", ">withheld", ">excused", "key", ">passed"), rows)
     say(f"as {asked} saw it since {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(min(since_ms // 1_000, 2**37)))}")
     if not checks_proposals:
         say(f"{asked} does not vote, so it excuses every turn without a block; ask a validator with --node")

@@ -8,6 +8,7 @@ its observations during each turn, and evaluates them when the next block become
     withheld    it signed a block, and nobody supplied that block's batches on request
     missed      it owed a block, and no valid one arrived in time
     excused     its turn gave no block, and this node has no reason to blame it
+    passed      it gave up its turn in advance, as a distant validator does
 
 A leader *owes* a block only for work that it must know of. Where an idle network makes no blocks (Simplex, proof of
 authority) that is an unfinished block, or under Simplex a batch that this node has sent itself. The batch of a third
@@ -38,8 +39,8 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 
-OUTCOMES: Final = ("proposed", "missed", "withheld", "excused")
-_PROPOSED, _MISSED, _WITHHELD, _EXCUSED = OUTCOMES
+OUTCOMES: Final = ("proposed", "missed", "withheld", "excused", "passed")
+_PROPOSED, _MISSED, _WITHHELD, _EXCUSED, _PASSED = OUTCOMES
 _MISSED_IF_SILENT: Final = "missed if silent"
 _NEAR_VIEWS: Final = 64
 _MAX_OBSERVATIONS: Final = 4_096
@@ -139,11 +140,11 @@ class ProposalCounts:
         self._view = engine.view
 
     def _classify_nullified_view(self, engine: Simplex, view: int, view_timeout_ms: int) -> str:
-        if engine.is_withdrawn(view):
-            return _EXCUSED
         home, validators, tip = self._host, self._family.validators, self._family.tip
         leader, own_key = validators.leader(view), home.keypair.public_key
         note = self._observations.get((view, validators.members[leader].key))
+        if engine.is_withdrawn(view):  # A leader may also withdraw an early proposal.
+            return _PASSED if note is None and view > engine.view else _EXCUSED
         if note is not None:
             if note.is_valid or (note.missing and not any(map(self._is_batch_missing, note.missing))):
                 return _EXCUSED

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import astuple
 from typing import TYPE_CHECKING
 
+from p2pledger.engine.node.proposal_counts import OUTCOMES
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 
@@ -24,15 +25,18 @@ class Attendance:
     missed: int
     withheld: int
     excused: int
+    passed: int = 0
 
-    def values(self) -> tuple[Value, ...]:
-        return astuple(self)
+    def values(self, *, with_passed: bool = False) -> tuple[Value, ...]:
+        """Return the entry of an answer. Clients before 0.7.0 read six fields, and get passed turns as excused."""
+        return astuple(self) if with_passed else (*astuple(self)[:5], self.excused + self.passed)
 
     @classmethod
     def decode(cls, values: Value) -> Attendance:
         """Decode an entry. Raises PeerFault if it is malformed."""
-        fields = Fields(values, what="attendance", count=6)
-        return cls(fields.text("name"), fields.binary("key"), *(fields.integer("count") for _ in range(4)))
+        counts = 5 if isinstance(values, tuple | list) and len(values) == 7 else 4
+        fields = Fields(values, what="attendance", count=2 + counts)
+        return cls(fields.text("name"), fields.binary("key"), *(fields.integer("count") for _ in range(counts)))
 
 
 def attendance_of(node: ReadOnlyNode, other_names: Mapping[bytes, str]) -> list[Attendance]:
@@ -45,6 +49,6 @@ def attendance_of(node: ReadOnlyNode, other_names: Mapping[bytes, str]) -> list[
     lines = []
     for key in counted.keys() | {seat.key for seat in seats}:
         counts = counted.get(key, Counter[str]())
-        numbers = counts["proposed"], counts["missed"], counts["withheld"], counts["excused"]
+        numbers = [counts[outcome] for outcome in OUTCOMES]
         lines.append(Attendance(names.get(key) or key.hex()[:16], key, *numbers))
     return sorted(lines, key=lambda line: (line.name, line.key))

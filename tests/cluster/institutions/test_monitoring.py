@@ -118,6 +118,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
     )
     attendance = market.at("A", "validators", "attendance")["validators"]
     assert [line["name"] for line in attendance] == ["A", "B"]
+    assert [line["passed"] for line in attendance] == [0, 0]
     assert sum(line["proposed"] for line in attendance) > 0 == sum(line["missed"] for line in attendance)
 
     market.stop("A")

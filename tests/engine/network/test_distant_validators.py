@@ -106,6 +106,9 @@ def test_the_remote_validator_passes_without_blame_and_leads_again_when_another_
     assert trial.offer(29, 3, 0.5, origins=3).percentile_ms(0.5) < 4 * 46.35  # Virginia is 46 ms from Frankfurt.
     assert outcomes(validators, remote)["proposed"] == proposed
     assert not outcomes(validators, remote)["missed"]
+    for each in validators:  # The alert on turns without a block counts the excused ones.
+        counts = each.peer.node.proposal_counts.by_key[remote.identity.node_key]
+        assert counts["passed"] > 10 * counts["excused"], counts
     assert not any(each.leaders.penalised for each in engines(validators))
     validators[1].set_fault("dead")
     assert trial.offer(9, 8, 0, origins=1).latencies_ms[-1] < 2_500
