@@ -17,6 +17,7 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.routes import RouteLine, RouteLines
 from tests.cli.clerks import hire_clerks
+from tests.cluster.nodes import PROCESSES
 
 CNY, EUR, USD = "CNY@ICBC", "EUR@ICBC", "USD@ICBC"
 PAYMENT = "broker-1", "broker-2", USD
@@ -24,11 +25,14 @@ PAYMENT = "broker-1", "broker-2", USD
 
 @pytest.fixture
 def folder(tmp_path):
-    """A dollar costs 7.30 directly, and 7.20 through euros, of which there are enough for 100 dollars."""
-    with sync.Cluster(1, seed=7, directory=tmp_path / "cluster") as cluster:
+    """A dollar costs 7.30 directly, and 7.20 through euros, of which there are enough for 100 dollars.
+
+    The dollar has three decimals, so that an amount read in the wrong currency is noticed.
+    """
+    with sync.Cluster(1, seed=7, directory=tmp_path / "cluster", processes=PROCESSES) as cluster:
         ledger = cluster.ledger("ICBC")
-        for money in (EUR, USD):
-            ledger.market.define(asset=money, kind="money", decimals=2, issuer="ICBC", name=money).check()
+        for money, decimals in ((EUR, 2), (USD, 3)):
+            ledger.market.define(asset=money, kind="money", decimals=decimals, issuer="ICBC", name=money).check()
         for by, gives, takes, price, lots in (
             ("broker-3", USD, CNY, "73", 10),
             ("broker-3", EUR, CNY, "80", 9),
@@ -50,7 +54,7 @@ def test_the_command_quotes_keeps_the_limit_and_pays_once(p2pledger, folder):
 
     assert f"cost  720.00 {CNY}" in pay("100 --quote").data
     quote = json.loads(pay("95 --quote --json").data)
-    assert (quote["cost"], quote["surplus"]) == ("720.00", {USD: "5.00"})
+    assert (quote["cost"], quote["surplus"]) == ("720.00", {USD: "5.000"})
     assert [(step["maker"], step["lots"]) for step in quote["steps"]] == [("broker-3", 9), ("broker-4", 10)]
     only = " ".join(f"--offer {step['offer'][:12]}" for step in quote["steps"])
     assert f"the payer keeps  1.00 {EUR}" in pay(f"10 --quote {only}").data
@@ -66,7 +70,6 @@ def test_the_command_quotes_keeps_the_limit_and_pays_once(p2pledger, folder):
         assert ledger.holdings("broker-2")[USD] == 100
 
 
-@pytest.mark.slow
 def test_the_library_pays_its_quote_once_and_an_old_quote_not_at_all(folder):
     async def pay(once):
         async with aio.connect(folder, member="broker-1") as other:

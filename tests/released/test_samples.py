@@ -1,6 +1,7 @@
 """Everything that users of a release have stored still opens. ``recorder/samples.py`` describes the samples."""
 
 import json
+import zipfile
 from contextlib import closing
 from pathlib import Path
 
@@ -56,6 +57,16 @@ def test_a_store_replays_to_its_root(facts, run, directory):
 def test_a_backup_is_restored(facts, run):
     run("node restore alpha.backup --member-key alpha/keys/Alpha.json", "restored")
     assert not list(answer_faults([facts["alpha"]], run("verify", "restored")["nodes"]))
+
+
+def test_a_drill_passes_a_backup_and_fails_it_once_a_snapshot_is_cut_short(facts, run):
+    with zipfile.ZipFile("alpha.backup") as sound, zipfile.ZipFile("damaged.backup", "w") as damaged:
+        snapshot = max(name for name in sound.namelist() if name.endswith(".snapshot"))
+        for name in sound.namelist():
+            damaged.writestr(name, sound.read(name)[: -1 if name == snapshot else None])
+    assert run("node drill alpha.backup", "alpha")["findings"] == []
+    [finding] = run("node drill damaged.backup", "alpha", code=1)["findings"]
+    assert Path(snapshot).name in finding
 
 
 def test_the_founding_files_give_the_same_network(facts, run):

@@ -49,6 +49,7 @@ async def test_a_row_is_the_instruction_with_the_same_values():
             sale(3, amount=0, money=None, own_reference=17, calendar=None),
             sale(4, by="broker-1/Alice", seller=hers[:12], quantity="1,000"),
             sale(5, seller=hers, counterparty="broker-2"),
+            sale(6, calendar="TOL", tolerance=0),
         ]
         rows = [SHARED | row for row in rows]
         sent = await signed_of(ledger, [each.check() for each in await ledger.enter_sides(rows)])
@@ -58,7 +59,7 @@ async def test_a_row_is_the_instruction_with_the_same_values():
             row |= {"trade_day": str(TODAY), "settle_day": str(TODAY), "legs": legs[: 1 + bool(amount)]}
             row["counterparty"] = seller if row["by"] == buyer else buyer
             assert signed.transaction.operations == (await ledger.operation("instruct", **row),)
-        assert [each.transaction.operations[0].tolerance for each in sent[:3]] == [25, 5, 0]
+        assert [each.transaction.operations[0].tolerance for each in sent] == [25, 5, 0, 0, 0, 0]
 
 
 async def test_a_bare_number_means_whole_units():

@@ -158,3 +158,22 @@ def test_income_without_a_price_does_not_undo_a_forwards_close_out(has_rights):
         servicing.fund(world, servicing.announced(world, **terms, **days), 10**5)
     until(world, 6)
     assert world.free("alice", CASH) == 52_000
+
+
+@pytest.mark.parametrize("has_new_price", [True, False], ids=["new price", "price with the dividend"])
+def test_a_split_after_a_dividend_does_not_change_the_income_in_a_close_out(has_new_price):
+    """Alice does not deliver 100 shares that she sold at 2.00. They pay 0.20 each, and then become 200 at 1.10."""
+    world = founded()  # noqa: F811
+    world.do([Issue(CASH, each, 10**7) for each in (ALICE, BOB, account("dealer"), servicing.ISSUER)], "icbc")
+    income._publish(world, 0, 240)
+    story = income.Story("cleared sale", False, 20, 2, 2, 4, 4, 100, 200)
+    declare_default = income._cleared_sale(world, story)
+    income._announce(world, story)
+    reorganising.announce(world, reorganising.MANDATORY["split"], days=3)
+    run(world, at(TODAY + 4, 9))
+    if has_new_price:
+        income._publish(world, 4, 110)
+    held = world.holding("alice", CASH).total
+    declare_default()
+    run(world, at(TODAY + 7, 17))
+    assert held - world.holding("alice", CASH).total == 200 * 110 + 100 * 20 - 100 * 200

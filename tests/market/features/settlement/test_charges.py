@@ -250,6 +250,18 @@ def test_a_fee_from_the_proceeds_takes_no_credit_and_no_committed_money():
     assert is_settled(world, trade)
 
 
+def test_the_same_proceeds_do_not_keep_two_charges_off_a_credit_limit():
+    """Alice gets 5 and pays charges of 3 and 12, so she needs 10 of her broker's credit."""
+    world = venue(alice=10, bob=5)
+    legs = SALE[0], leg("bob", "alice", CASH, 5), leg("alice", "court", CASH, 3), FEE
+    world.do(SetLimit(account("broker"), ALICE, LimitKind.CREDIT, CASH, 9), "broker", "alice")
+    world.refuse("over_limit", instruct("sse", legs, origin=Origin.VENUE, calendar="TARGET"), "sse")
+    world.do(SetLimit(account("broker"), ALICE, LimitKind.CREDIT, CASH, 10), "broker", "alice")
+    reported(world, *legs)
+    run(world, at(TODAY, 15))
+    assert cash(world) == {"sse": 12, "court": 3}
+
+
 def test_a_venues_limit_counts_a_fee_in_full():
     world = venue(bob=2_000)
     world.do(SetLimit(SSE, ALICE, LimitKind.VENUE, CASH, 11), "sse")

@@ -60,6 +60,16 @@ def test_each_charge_is_paid_once_whoever_states_it(venue, order):
     assert world.free("carol", CASH) == 50_009
 
 
+@pytest.mark.parametrize(
+    ("terms", "expected"),
+    [({"price": 705}, "linked"), ({"price": 706}, "conflicting"), ({"quantity": 8}, "conflicting")],
+)
+def test_a_tolerance_covers_the_cash_of_a_venues_trade_but_never_its_quantity(terms, expected):
+    world, sold = with_venue(), at_venue(sale(reference="T", tolerance=5, **terms))
+    send(world, venue_trade(), sold)
+    assert (state_of(world, sold), bought(world)) == (expected, 7)
+
+
 def test_sides_that_name_a_venue_never_pair():
     world, sides = with_venue(), [at_venue(sale()), at_venue(purchase())]
     send(world, *sides)
