@@ -97,6 +97,11 @@ tests:
       - {series: 'p2pledger_proposals_total{instance="a",validator="D",outcome="proposed"}', values: 0+100x60}
       - {series: 'p2pledger_proposals_total{instance="a",validator="D",outcome="withheld"}', values: 0x30 4x30}
       - {series: 'p2pledger_proposals_total{instance="a",validator="E",outcome="excused"}', values: 0+1x60}
+      - {series: 'p2pledger_proposals_total{instance="a",validator="F",outcome="passed"}', values: 0+100x60}
+      - {series: 'p2pledger_proposals_total{instance="a",validator="F",outcome="excused"}', values: 0+1x60}
+      - {series: 'p2pledger_state{instance="a",state="voting"}', values: 0 1x59}
+      - {series: 'p2pledger_proposals_total{instance="observer",validator="F",outcome="excused"}', values: 0+100x60}
+      - {series: 'p2pledger_state{instance="observer",state="voting"}', values: 0x60}
     promql_expr_test:
       - expr: *firing
         eval_time: 1h

@@ -93,10 +93,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.validator }} proposed blocks whose batches {{ $labels.instance }} could not get"
+      # A node that does not vote cannot tell a passed turn from a failed one.
       - alert: P2PLedgerTurnsWithoutBlocks
         expr: >-
           sum without (outcome) (increase(p2pledger_proposals_total{outcome="excused"}[1h])) >= 20
           > 0.5 * sum without (outcome) (increase(p2pledger_proposals_total[1h]))
+          unless on (instance) avg_over_time(p2pledger_state{state="voting"}[1h]) < 0.5
         labels: {severity: warning}
         annotations:
           summary: "Most turns of {{ $labels.validator }} give no block; it or an earlier leader may be at fault"
