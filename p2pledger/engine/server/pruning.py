@@ -86,12 +86,15 @@ class Pruner:
         """Delete the old blocks that ``keep_blocks``, the snapshots and the holds allow, and return their number.
 
         Raises P2PLedgerError ``pruning_refused`` if the anchor snapshot cannot be proved, and ``pruning_waits`` if a
-        hold leaves nothing to prune. Nothing is deleted in either case.
+        hold leaves nothing to prune. Raises ``old_vote_log`` if pruning could hide that votes are missing. Nothing is
+        deleted in these cases.
         """
         store, keep = self._store, self._config.keep_blocks
         if not keep:
             return 0
         store.transfer_log()
+        if self._config.read_only and store.has_complete_vote_log:  # A node that votes has checked at its start.
+            check_vote_position(self._config.directory, *store.vote_log_position())
         first, final = store.first_height, store.final_height
         wanted = final + 1 - (keep if self._validators is not None else max(keep, PAST_BLOCKS + 1))
         anchor = self._next_anchor(final, self.indexed_height(final))
@@ -232,16 +235,14 @@ def lagging_index_height(directory: Path, first: int, final: int) -> int | None:
 def prune_directory(directory: Path, keep_blocks: int) -> int:
     """Prune a stopped node once, and return the number of deleted blocks.
 
-    Raises like ``Store.open``, ``check_vote_position`` and ``Pruner.prune``.
+    Raises like ``Store.open`` and ``Pruner.prune``.
     """
     config, genesis = replace(load_config(directory), keep_blocks=keep_blocks).check(), load_genesis(directory)
     allow_installed(directory, genesis)
     snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     key, name = load_keypair(directory).public_key, "p2pledger node storage prune"
     with Store.open(directory, network_id=genesis.network_id, node_key=key, name=name, fresh=False) as store:
-        if store.has_complete_vote_log:  # Pruning could hide that votes are missing.
-            check_vote_position(directory, *store.vote_log_position())
-        blocks = Pruner(config, genesis, store, snapshots).prune()
+        blocks = Pruner(replace(config, read_only=True), genesis, store, snapshots).prune()
         if store.first_height > 1:
             if not blocks:  # An earlier pruning may have left files to a backup.
                 delete_unused_files(store)

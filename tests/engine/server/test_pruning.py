@@ -356,7 +356,7 @@ def test_pruning_waits_for_the_lowest_hold_and_reports_it(tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-def test_an_older_vote_log_is_not_pruned(tmp_path: Path) -> None:
+async def test_an_older_vote_log_is_not_pruned(tmp_path: Path) -> None:
     """Its position would then look newer, and the validator would vote with it."""
     config = grown(tmp_path)
     mark_original(config.directory)
@@ -365,3 +365,7 @@ def test_an_older_vote_log_is_not_pruned(tmp_path: Path) -> None:
     require_newest_votes(config.directory, view, first_view, count + 1)
     with pytest.raises(P2PLedgerError, match="older copy"):
         prune_directory(config.directory, 1)
+    async with started(replace(config, read_only=True, keep_blocks=15)):
+        pass
+    with store_of(config) as store:
+        assert (store.first_height, store.vote_log_position()) == (1, (view, first_view, count))
