@@ -210,20 +210,16 @@ def test_a_request_that_only_signs_the_posted_contract_has_no_note(own_cluster, 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("by_library", [False, True], ids=["command", "library"])
-def test_a_repeated_request_whose_contract_has_ended_returns_the_first(own_cluster, p2pledger, tmp_path, by_library):
-    def request():
-        if by_library:
-            with sync.connect(tmp_path / "ann") as ledger:
-                return ledger.request_approval([("end_contract", {"contract": contract})], once="E").id.hex()
-        words = "contract", "end", "--contract", "L-1", "--for-approval", "--once", "E", "--json"
-        return p2pledger(*words, "-d", tmp_path / "ann").values["id"]
-
+def test_a_repeated_request_whose_contract_has_ended_is_refused_with_a_hint(own_cluster, p2pledger, tmp_path):
     terms, home = encode_terms(json.dumps(loan() | {"contractID": "L-1"}).encode()), ("-d", own_cluster.directory)
-    contract = own_cluster.ledger().do("agree_contract", by="broker-1", other="broker-2", terms=terms).check().made
+    own_cluster.ledger().do("agree_contract", by="broker-1", other="broker-2", terms=terms).check()
     hire_clerks(own_cluster, tmp_path)
-    first = request()
+    words = "contract", "end", "--contract", "L-1", "--for-approval", "--once", "E", "-d", tmp_path / "ann"
+    first = p2pledger(*words, "--json").values["id"]
     assert p2pledger("account", "approval", "approve", first, "-d", tmp_path / "ben").code == 0
     [posted] = own_cluster.ledger("broker-2").drafts("broker-2")
     assert p2pledger("draft", "sign", posted.id.hex(), "broker-2", *home).code == 0
-    assert request() == first
+    repeat = p2pledger(*words)
+    assert (repeat.code, "account approval list" in repeat.talk) == (2, True), repeat
+    listed = p2pledger("account", "approval", "list", "broker-1", "--all", "--json", *home).values["requests"]
+    assert [each["id"] for each in listed] == [first]

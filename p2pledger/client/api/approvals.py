@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import field
 from datetime import timedelta
 from functools import partial
@@ -212,7 +211,10 @@ class ApprovalQueue:
             for each in transactions
         ]
         if not signers or not all(signers):
-            raise no_signers_error() if signers else InvalidInput("there is nothing to approve", code="usage")
+            error = no_signers_error() if signers else InvalidInput("there is nothing to approve", code="usage")
+            if signers and once:
+                error.hint = "An earlier request may have ended it: 'p2pledger account approval list ACCOUNT --all'"
+            raise error
         common = [account for account in signers[0] if all(account in each for each in signers)]
         common = [account for account in common if not who or account == self.names.find_account(who)]
         by = next(iter([account for account in common if (await self._local_keys(account))[1]]), None)
@@ -236,24 +238,12 @@ class ApprovalQueue:
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique))
 
     async def find_repeated(self, who: str, once: str, content: bytes) -> ApprovalRequest | None:
-        """Return an account's complete request with this key and content, without building its steps again.
-
-        Without ``who``, search the known accounts whose policy has a local key.
-        """
-        if not (once and content):
-            return None
-        for by in filter(None, [self.names.find_account(who)]) if who else await self._find_own_accounts():
-            for line in (await self.for_party(by)).lines:
-                if (line.by, line.salt) == (by, _salt_of(once, content).hex()) and line.status != "incomplete":
-                    return await self.get(line.id)
+        """Return an account's complete request with this key and content, without building its steps again."""
+        by = self.names.find_account(who) if who and once and content else None
+        for line in (await self.for_party(by)).lines if by else ():
+            if (line.by, line.salt) == (by, _salt_of(once, content).hex()) and line.status != "incomplete":
+                return await self.get(line.id)
         return None
-
-    async def _find_own_accounts(self) -> list[bytes]:
-        found = []
-        for account in dict.fromkeys(self.names.accounts.values()):
-            with suppress(RequestFailed):  # The account is gone, or belongs to another firm of a closed network.
-                found += [account] if (await self._local_keys(account))[1] else []
-        return found
 
     async def _find_first(self, by: bytes, salt: bytes) -> bytes:
         """Return the complete request with a salt's idempotency key, if any. An interrupted one is withdrawn."""
