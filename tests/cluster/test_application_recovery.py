@@ -22,6 +22,7 @@ from tests.cluster.institutions.market import KEEPER
 from tests.market.features.applications import probe
 from tests.market.features.applications.files import CACHED, needs_foundable_python, write
 from tests.market.features.applications.probe import Probe
+from tests.polling import wait_until
 from tests.services.web.conftest import keypair
 
 PRECISE = """
@@ -113,8 +114,14 @@ def test_a_backup_of_an_applications_network_passes_its_drill(market, p2pledger_
     market.at("A", "application", "install", application)
     market.start("A")
     market.healthy("A")
-    market.at("A", "application", "call", "put", "key=a", "--by", "A")
-    market.at("A", "node", "backup", backup := market.home / "a.backup")
+    height = market.at("A", "application", "call", "put", "key=a", "--by", "A")["height"]
+    backup = market.home / "a.backup"
+
+    def back_up():
+        backup.unlink(missing_ok=True)
+        return market.at("A", "node", "backup", backup)["height"]
+
+    wait_until(lambda: back_up() >= height)  # The newest blocks may be only in the record log.
     done = p2pledger_process("node", "drill", backup, "-d", market.home / "A")
     assert done.code == 0, done.data + done.talk
     elsewhere = "node", "drill", backup
