@@ -54,6 +54,8 @@ __all__ = ["Outcome", "Run", "run_scenario", "run_seed"]
 
 _SLICE_US: Final = 100_000
 _GRACE_S: Final = 30
+_GRACE_ROUNDS: Final = 4
+"""The grace period may have this many times the usual events. Removing a validator takes two epochs of blocks."""
 _VERDICT_S: Final = 60
 _GRACE_AFTER_ATTACK_S: Final = 1_200
 """A node asks for withheld data at doubling intervals. This lies between the rounds at 1,024 and 2,048 s."""
@@ -481,7 +483,10 @@ class Run:
     def _watch_idleness(self) -> None:
         world, evidence = self.world, self.world.evidence
         evidence.reached["check: idle"] += 1
-        self._advance_to(world.now_us + self._grace_s * 1_000_000)
+        grace_end_us = world.now_us + self._grace_s * 1_000_000
+        for _ in range(_GRACE_ROUNDS):
+            if self._advance_to(grace_end_us):
+                break
         frames, timers = world.frames, world.timers
         evidence.idle_s = self.scenario.idle_s
         if not self._advance_to(world.now_us + self.scenario.idle_s * 1_000_000):
