@@ -15,13 +15,15 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.entry.rejections import Rejection
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.rows import MATCH_REFUSED, InstructionRow, LegRow, Processing
+from p2pledger.market.features.settlement.rows import LINK_REFUSED, MATCH_REFUSED, InstructionRow, LegRow, Processing
+from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.matching import IN_DOUBT
@@ -174,7 +176,10 @@ class Sides:
         if row.conflict:
             self._counts["sides: conflicting"] += 1
             if any((trade.legs, trade.settle_day) == (side.legs, side.settle_day) for trade in trades):
-                yield f"a side of {name(row.by)} conflicts with its own terms"
+                if row.rule == LINK_REFUSED and any(_exceeds_a_limit(books, leg) for leg in side.legs):
+                    self._counts["sides: link stopped by a limit"] += 1
+                else:
+                    yield f"a side of {name(row.by)} conflicts with its own terms"
             return
         if trades:
             yield f"a side of {name(row.by)} waits although its trade {side.reference} exists"
@@ -374,3 +379,15 @@ def _owed_now(books: Books, legs: Sequence[Leg], trade_day: int) -> Counter | No
             successors += [replace(leg, asset=asset, amount=amount) for asset, amount in amounts.items()]
         legs = successors
     return _totals(legs)
+
+
+def _exceeds_a_limit(books: Books, leg: Leg) -> bool:
+    """Return whether a limit on the deliverer's debts, or on the receiver's holding, has no room for a delivery."""
+    for key, limit in books.rows(LimitRow):
+        kind, account, asset = key[0], key[1:33], key[33:49]
+        subject, held = (leg.taker, books.holding(asset, account).total) if kind == LimitKind.TRUST else (leg.giver, 0)
+        covers = asset == leg.asset and account in (subject, holder_of(books, subject))
+        covers &= kind != LimitKind.COUNTERPARTY or limit.grantor in (leg.taker, holder_of(books, leg.taker))
+        if covers and limit.is_active and limit.used + held + leg.amount > limit.limit:
+            return True
+    return False
