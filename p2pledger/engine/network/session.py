@@ -66,7 +66,8 @@ class PeerSession:
     pings_left: int = 0
     probe_due_ms: int = 0
     """When to repeat an unanswered probe (``freshness.py``)."""
-    recent_votes: RecentVotes = field(default_factory=RecentVotes)
+    last_vote: Vote | None = None
+    """The last of ``recent_votes``."""
     release: NodeRelease | None = None
     """The release that the other end runs (``peer_reports.py``)."""
     release_asked_ms: int = 0
@@ -94,6 +95,12 @@ class PeerSession:
     sent_quorum_distance_ms: int = 0
     key: bytes = field(init=False)
     is_client: bool = field(init=False)
+    recent_votes: RecentVotes = field(default_factory=RecentVotes)
+
+    def note_vote(self, vote: Vote) -> None:
+        """Remember a vote that the other end has sent of its own."""
+        self.last_vote = vote
+        self.recent_votes.add(vote)
 
     def __post_init__(self) -> None:
         self.key, self.is_client = self.identity.node_key, self.identity.role == CLIENT

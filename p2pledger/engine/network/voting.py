@@ -89,13 +89,13 @@ class SimplexExchange(BlockExchange):
             case VoteMessage():
                 ballot = Vote.decode(message.vote)
                 if sender == session.key:
-                    session.recent_votes.add(ballot)
+                    session.note_vote(ballot)
                 self._infer_height_from_epoch(session, ballot.epoch)
                 self._step_engine(consensus.VoteArrived(sender, ballot))
             case ProposalMessage(block, vote):
                 proposal = consensus.Proposal(Block.decode(block), Vote.decode(vote))
                 if sender == session.key == proposal.block.header.proposer:
-                    session.recent_votes.add(proposal.vote)
+                    session.note_vote(proposal.vote)
                 self._node.out.trace_stage(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
                 self.on_block(session, proposal.block)  # Its certificate may have overtaken it.
                 self._step_engine(consensus.ProposalArrived(sender, proposal))
