@@ -37,6 +37,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.messages import (
     Answer,
+    CertificateMessage,
     Follow,
     MarkedAnswer,
     Message,
@@ -45,6 +46,7 @@ from p2pledger.primitives.chain.messages import (
     Settled,
     Submit,
     Submitted,
+    VoteMessage,
     decode_message,
 )
 from p2pledger.primitives.chain.parameters import Parameters
@@ -60,7 +62,7 @@ from p2pledger.primitives.chain.records import (
 )
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, asset_id
 from p2pledger.primitives.policies import Policy
@@ -105,6 +107,18 @@ def chain_genesis(engine: str, validators: int = 4, **changes: int) -> Genesis:
     """A network of the chain family that is quick to simulate: slots of 100 ms, final after 4 blocks."""
     settings = {"slot_ms": 100, "finality_depth": 4, "initial_difficulty": 512, "delegates": validators}
     return genesis_of(validators, Parameters(**{**settings, **changes}), engine=engine)
+
+
+def finalised_view(payload: bytes) -> int | None:
+    """Return the view of a finalise vote or certificate; otherwise None."""
+    match decode_message(payload):
+        case VoteMessage(data):
+            said = Vote.decode(data)
+        case CertificateMessage(data):
+            said = Certificate.decode(data)
+        case _:
+            return None
+    return said.view if said.kind is VoteKind.FINALISE else None
 
 
 class MemoryDisk:

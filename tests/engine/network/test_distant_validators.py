@@ -20,8 +20,7 @@ from p2pledger.primitives.chain.messages import (
 )
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Vote, VoteKind
-from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
-from tests.engine.network.test_last_vote import finalised_view
+from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, finalised_view, genesis_of
 
 pytestmark = pytest.mark.slow
 

@@ -9,11 +9,11 @@ from p2pledger.engine.network.effects import SessionOpened
 from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN, REQUEST_ID
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.primitives.chain.messages import Answer, CertificateMessage, VoteMessage, decode_message
+from p2pledger.primitives.chain.messages import Answer, VoteMessage
 from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
-from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
+from p2pledger.primitives.chain.votes import Vote, VoteKind
+from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, finalised_view, genesis_of
 
 
 class Asking(SmallNetwork):
@@ -130,18 +130,6 @@ def test_a_vote_that_was_cast_in_advance_does_not_hide_a_later_one() -> None:
     network.restart(leader)
     network.run(4_000)
     assert network.silenced == [leader]
-
-
-def finalised_view(payload):
-    """Return the view of a finalise vote or certificate; otherwise None."""
-    match decode_message(payload):
-        case VoteMessage(data):
-            said = Vote.decode(data)
-        case CertificateMessage(data):
-            said = Certificate.decode(data)
-        case _:
-            return None
-    return said.view if said.kind is VoteKind.FINALISE else None
 
 
 @pytest.mark.slow

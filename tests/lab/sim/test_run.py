@@ -222,6 +222,9 @@ def answer_peers_that_are_level(patch: pytest.MonkeyPatch, *, is_same_epoch: boo
         return is_newest(engine, certificate) and (certificate.epoch == engine._epoch) != is_same_epoch
 
     patch.setattr(Simplex, "_is_newest", faulty)
+    if not is_same_epoch:  # A second rule omits the previous epoch's certificate.
+        send = Simplex._send_catch_up
+        patch.setattr(Simplex, "_send_catch_up", lambda engine, *arguments, omitted=None: send(engine, *arguments))
 
 
 def echo_the_end_of_an_epoch(patch: pytest.MonkeyPatch) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -13,8 +14,11 @@ from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
-from tests.oversight.reports.conftest import Market, at_noon
+from tests.oversight.reports.conftest import CASH, Market, at_noon
 from tests.services.iso20022.official import validated
+
+LOAN = ">TRAD<", ">SECL<"
+"""The edit that makes the example a securities loan."""
 
 
 class Office(Market):
@@ -81,3 +85,20 @@ def cluster() -> Iterator[Cluster]:
 @pytest.fixture(scope="module")
 def office(cluster: Cluster) -> Office:
     return Office(cluster.directory, at_noon(cluster))
+
+
+def enter_both(office: Office, name: str, seller: int, buyer: int, *edits: str) -> None:
+    sides = "broker-1", "SELLER", "broker-2", f"broker-{buyer}", "SELLER", f"broker-{seller}"
+    for delivers in (True, False):
+        office.enter(name, *sides, *edits, delivers=delivers)
+
+
+def advance(cluster: Cluster, days: int = 0) -> None:
+    """Move the clocks, and let the scheduled tasks run."""
+    ledger = cluster.ledger()
+    goal_ms = ledger.transfer("broker-8", "CSDC", CASH, 1).time_ms + days * 86_000_000
+    if days:
+        cluster.advance(timedelta(days=days))
+    while ledger.transfer("broker-8", "CSDC", CASH, 1).time_ms < goal_ms:
+        pass
+    ledger.transfer("broker-8", "CSDC", CASH, 1).check()

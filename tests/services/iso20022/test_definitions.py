@@ -13,8 +13,7 @@ from p2pledger.primitives.market.definitions import ISO20022_BYLAW
 from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import at_noon
-from tests.services.iso20022.back_office import Office
-from tests.services.iso20022.test_other_features import LOAN, advance, enter_both
+from tests.services.iso20022.back_office import LOAN, Office, advance, enter_both
 
 SCHEMA = """<schema xmlns="http://www.w3.org/2001/XMLSchema" targetNamespace="urn:iso:std:iso:20022:tech:xsd:{}">
 <element name="Document"><complexType><sequence><any processContents="skip"/></sequence></complexType></element>

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -12,11 +11,10 @@ from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, SHARE, at_noon
-from tests.services.iso20022.back_office import Office, code
+from tests.services.iso20022.back_office import LOAN, Office, advance, code, enter_both
 from tests.services.iso20022.official import validated
 
 IN_PARTS = "</SctiesTxTp>", "</SctiesTxTp><PrtlSttlmInd>PART</PrtlSttlmInd>"
-LOAN = ">TRAD<", ">SECL<"
 
 
 @pytest.fixture(scope="module")
@@ -28,23 +26,6 @@ def cluster() -> Iterator[Cluster]:
 @pytest.fixture(scope="module")
 def office(cluster: Cluster) -> Office:
     return Office(cluster.directory, at_noon(cluster))
-
-
-def enter_both(office: Office, name: str, seller: int, buyer: int, *edits: str) -> None:
-    sides = "broker-1", "SELLER", "broker-2", f"broker-{buyer}", "SELLER", f"broker-{seller}"
-    for delivers in (True, False):
-        office.enter(name, *sides, *edits, delivers=delivers)
-
-
-def advance(cluster: Cluster, days: int = 0) -> None:
-    """Move the clocks, and let the scheduled tasks run."""
-    ledger = cluster.ledger()
-    goal_ms = ledger.transfer("broker-8", "CSDC", CASH, 1).time_ms + days * 86_000_000
-    if days:
-        cluster.advance(timedelta(days=days))
-    while ledger.transfer("broker-8", "CSDC", CASH, 1).time_ms < goal_ms:
-        pass
-    ledger.transfer("broker-8", "CSDC", CASH, 1).check()
 
 
 def postings(office: Office, who: str) -> list[tuple[Any, ...]]:
