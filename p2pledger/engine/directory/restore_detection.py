@@ -24,7 +24,6 @@ from p2pledger.primitives.errors import BadConfiguration
 
 __all__ = [
     "VIEW_FILE",
-    "check_vote_position",
     "has_later_vote",
     "is_marked_original",
     "mark_original",
