@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 
 from p2pledger import InvalidInput, PeerFault, aio, sync
+from p2pledger.client.api import resolver
 from p2pledger.client.api.routes import fetch_route
 from p2pledger.client.api.views.base import Viewed
 from p2pledger.primitives.chain.transactions import Transfer
@@ -89,6 +90,18 @@ def test_the_library_pays_its_quote_once_and_an_old_quote_not_at_all(folder):
         second = asyncio.run(pay("B")).check()
         assert asyncio.run(pay("B")).id == second.id  # No offer is left.
         assert (held - ledger.holdings("broker-1")[CNY], ledger.holdings("broker-2")[USD]) == (720 + 730, 200)
+
+
+def test_amounts_in_smallest_units_do_not_depend_on_the_reported_decimals(folder, monkeypatch):
+    async def false_decimals(_):
+        return dict.fromkeys(map(asset_id, (CNY, EUR, USD)), 6)
+
+    monkeypatch.setattr(resolver, "all_decimals", false_decimals)
+    with sync.connect(folder, member="broker-1") as ledger:
+        with pytest.raises(InvalidInput, match="exceed its limit"):
+            ledger.pay_by_route(*PAYMENT, "100000 units", source=CNY, at_most="71999 units")
+        outcome = ledger.pay_by_route(*PAYMENT, "100000 units", source=CNY, at_most="72000 units").check()
+        assert (outcome.route.cost, outcome.route.operations[-1].amount) == (Decimal("0.072"), 100_000)
 
 
 @pytest.mark.parametrize("option", [("--draft", "pay.draft"), ("--for-approval",), ("--simulate",)])

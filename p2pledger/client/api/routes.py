@@ -1,7 +1,8 @@
 """Payments across currencies: a node quotes the cheapest route over standing offers, and one transaction pays it.
 
-The node is not trusted with the payer's money. The client adds up the route itself, and each ``take_offer`` states the
-quoted amounts and refuses an asset that is ex. So the transaction costs exactly the quote, or is refused as a whole.
+The client adds up the route itself, and each ``take_offer`` states the quoted amounts and refuses an asset that is ex.
+So the transaction costs exactly the quote in smallest units, or is refused as a whole. As in every call, the node
+supplies the decimals that convert the caller's amounts.
 """
 
 from __future__ import annotations
