@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from p2pledger.services.relay.clusters import linked_clusters
     from p2pledger.services.relay.linked import LinkedLedgers, connect_linked
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 __all__ = [
     "ApprovalRequest",
