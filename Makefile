@@ -10,7 +10,7 @@
 #   make test-docs  the commands of every page of the documentation  PYTEST_ARGS='-k netting'
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
-#   make figures  rewrites the main tables of the performance page, in up to 90 minutes   FIGURES_ARGS=--quick
+#   make figures  rewrites the main tables of the performance page, in up to two hours   FIGURES_ARGS=--quick
 #   make generate  rewrites the generated code and reference pages, and builds the core
 #   make sanitize  the core's tests and its fuzzers under the address and undefined behaviour sanitizers
 #   make sanitize-programs  100,000 seeded programs in both interpreters, under the same sanitizers
