@@ -159,6 +159,11 @@ def test_a_rare_but_correct_result_is_not_a_finding(seed):
     assert not findings(replace(draw_scenario(seed), replaced=()))
 
 
+@pytest.mark.slow
+def test_an_ineligible_buyer_need_not_pay_while_a_permission_refuses_both_sides():
+    assert not findings(draw_scenario(840_060))
+
+
 def test_a_key_that_will_be_replaced_is_never_the_only_validator():
     scenario = draw_scenario(300_041)
     assert scenario.replaced

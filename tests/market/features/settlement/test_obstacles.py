@@ -300,6 +300,15 @@ def test_nobody_pays_for_a_permission_that_refuses_both_sides(mode):
 
 
 @MODES
+def test_an_ineligible_buyer_does_not_pay_while_a_permission_refuses_both_sides(mode):
+    world = with_penalties(house(mode, alice={BOND: 10}, bob={CASH: 1_000}))
+    rules = SetHolderRules(account("csdc"), BOND, required=("kyc",))
+    world.do([sale := traded(dvp()), rules, ban()], "sse", "csdc", "operator")
+    run(world, at(TODAY, 15))
+    assert (fined(world), is_settled(world, sale.id)) == (set(), False)
+
+
+@MODES
 @pytest.mark.parametrize("delay_ms", [0, 1])
 def test_a_permission_from_the_last_block_avoids_the_penalty(mode, delay_ms):
     world, sale = funded_sale(mode, ban(ALICE), "operator")

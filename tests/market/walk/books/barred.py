@@ -11,11 +11,18 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct
 
 
 def barred_sides(books: Books, place: BlockContext, trade: bytes) -> set[bytes]:
+    return ineligible_sides(books, place, trade) | unpermitted_sides(books, place, trade)
+
+
+def ineligible_sides(books: Books, place: BlockContext, trade: bytes) -> set[bytes]:
+    legs = (leg for leg in legs_of(books, trade) if not leg.is_charge)
+    return {x.taker for x in legs if _refuses(claims.judge, books, place, x.asset, beneficial_owner_of(books, x.taker))}
+
+
+def unpermitted_sides(books: Books, place: BlockContext, trade: bytes) -> set[bytes]:
     barred = set()
     for leg in (leg for leg in legs_of(books, trade) if not leg.is_charge):
         ends = {leg.giver, leg.taker}
-        if _refuses(claims.judge, books, place, leg.asset, beneficial_owner_of(books, leg.taker)):
-            barred.add(leg.taker)
         for code in Instruct.code, Affirm.code:
             refused = {
                 x for x in ends if _refuses(permissions.require_side, books, place, x, code, leg.asset, leg.amount)

@@ -36,7 +36,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
-from tests.market.walk.books.barred import barred_sides
+from tests.market.walk.books.barred import barred_sides, ineligible_sides, unpermitted_sides
 from tests.market.walk.books.charges import needed_units
 from tests.market.walk.books.records import Block, name
 
@@ -45,7 +45,7 @@ NO_PAYER = "nobody pays for the fail"
 WRONG_PAYER = "pays for a fail that it could not have cured"
 
 _CURABLE = Reason.ON_HOLD, Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION
-_BARS = Reason.NOT_PERMITTED, Reason.INELIGIBLE
+_BARS = {Reason.NOT_PERMITTED: unpermitted_sides, Reason.INELIGIBLE: ineligible_sides}
 _CANNOT_MOVE = AssetFlag.INACTIVE | AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.MATURED
 _LAST_BLOCK_MS = 1_000
 """The tasks of the last block before a cut-off must run within this time for the day to be checked."""
@@ -137,7 +137,7 @@ class CutOffs:
                 yield f"trade {key.hex()[:8]} of {name(row.by)} {LEFT_OPEN}"
             elif not row.is_locked and fail_rules_of(books, calendar.name) is not None:
                 able = {who for state in (cut_off.books, books) for who in self._able(state, place, key)}
-                is_barred = reason in _BARS and bool(barred_sides(books, place, key))
+                is_barred = reason in _BARS and bool(_BARS[reason](books, place, key))
                 needs_payer = (reason in _CURABLE or is_barred) and bool(able) and not _is_exempt(books, place, key)
                 self._fails.append(Fail(calendar, day, key, frozenset(able), needs_payer))
 
