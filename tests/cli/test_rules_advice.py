@@ -40,4 +40,5 @@ async def test_version_8_is_warned_first_of_transfers_that_match_across_customer
     assert risks.splitlines()[1].startswith("    - Transfers for different customers can match")
     for subject in ("settle twice", "fees and taxes", "margin call", "close-out", "guarantee", "bonus", "early lock"):
         assert subject in risks
+    assert "clearing member" in risks
     assert "activate_rules" in rest

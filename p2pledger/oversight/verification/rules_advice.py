@@ -70,6 +70,7 @@ RISKS_OF_ONE_VERSION: Final = {
         "Transfers for different customers can match, so that one customer's units reach another.",
         "A venue's fees and taxes are never paid if both firms match its trade before it reports.",
         "A firm that instructed in time can pay the penalty for late matching.",
+        "A clearing member's trade for a customer does not match, and a corrected side can leave its hold behind.",
     ),
 }
 """The risks that a version has brought and the next one removes. They are listed before those of ``RISKS``."""
