@@ -109,8 +109,9 @@ class Results:
         """The median over the rounds, to three digits, or two below 10."""
         if not (found := self.each(name)):
             return MISSING
-        value = float(f"{median(found):.3g}")
-        digits = f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 1 else f"{value:.2f}"
+        value = median(found)
+        rounded = float(f"{value:.3g}")
+        digits = f"{rounded:,.0f}" if rounded >= 100 else f"{value:.1f}" if value >= 1 else f"{value:.2f}"
         return f"{digits} {unit}".strip()
 
     def ratio(self, name: str, other: str) -> str:
@@ -325,10 +326,10 @@ def blocks_of(results: Results) -> dict[str, str]:
         )
         + (plot if results.each("stages") else ""),
         "sustained": table(
-            (f"for {duration}, at a block interval of {interval}", "transactions a second", "p50", "p99"),
+            (f"for {duration}, at a block interval of {interval}", "rate per second", "p50", "p99"),
             held("plain trades, without an index", "trades"),
             held("own-side trades in customers' accounts, without an index", "own-sides"),
-            held(f"a market of {size['investors']:,} investors, with one index", "market"),
+            held(f"transactions of a market of {size['investors']:,} investors, with one index", "market"),
         ),
         "library": table(
             ("", "trades a second"),

@@ -48,6 +48,8 @@ Such a command spells some options more plainly than the fields of its operation
 A final transaction may not have its whole effect yet, as when only one side has cancelled a trade. The command then
 prints `waits for ...`, and has the same phrases in the JSON field `waits_for`. Its exit code is still 0.
 
+An amount such as `'150 units'` counts the asset's smallest units.
+
 Wherever an identifier is expected, a unique prefix will do: 4 hexadecimal digits or more, 8 for a node's key and 12 for
 an account. An instruction or contract also has its reference, a proposal its number and a block its height.
 Ambiguous text is refused with a list of the candidates. Blocks, retired records and transactions older than the replay
