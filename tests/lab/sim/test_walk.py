@@ -164,6 +164,11 @@ def test_an_ineligible_buyer_need_not_pay_while_a_permission_refuses_both_sides(
     assert not findings(draw_scenario(840_060))
 
 
+@pytest.mark.slow
+def test_a_side_may_be_matched_in_the_block_that_locks_its_trade():
+    assert not findings(draw_scenario(841_360))
+
+
 def test_a_key_that_will_be_replaced_is_never_the_only_validator():
     scenario = draw_scenario(300_041)
     assert scenario.replaced

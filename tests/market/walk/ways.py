@@ -467,7 +467,8 @@ class _Walked:
                 self.found.gains.add((asset, creditor))
 
     def _principal(self, identifier: bytes) -> bytes:
-        row = self.row(InstructionRow, identifier)
+        """Read the state after the block: a side may be matched in the block that locks or settles its trade."""
+        row = self.after.row(InstructionRow, identifier) or self.row(InstructionRow, identifier)
         return identifier if row.is_principal else bytes(row.pair)
 
     def _legs(self, identifier: bytes) -> Iterator[LegRow]:
