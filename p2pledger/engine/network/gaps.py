@@ -3,6 +3,8 @@
 * **Blocks.** A node whose sync is stuck asks its peers for the oldest height that they keep. Those that have pruned the
   next block are not asked for it again. If all have, the node reports it, and stops with ``blocks_pruned``. Unless the
   node is a new observer, it stops only if more than f of the validators are ahead, so one lying peer cannot stop it.
+  Nor can a peer hide the gap by claiming a block that it never sends: once more than f of the validators have pruned
+  the block, such claims count for two minutes.
 * **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
   It asks its peers for that epoch's proof, one after the other, and verifies the answer. Its signers may have
   retired, so it must also agree with the node's own state and blocks.
@@ -37,6 +39,8 @@ __all__: list[str] = []
 _POLL_INTERVAL_MS: Final = 1_000
 _POLLS_BEFORE_STOP: Final = 8
 """Consecutive checks that must find the next block pruned everywhere. An archive has that long to connect."""
+_POLLS_BEFORE_DISBELIEF: Final = 120
+"""Consecutive checks without a new block, after which a peer's claim to keep that block no longer counts."""
 _POLLS_BETWEEN_WARNINGS: Final = 60
 """The checks after which a node that keeps running repeats the warning."""
 _STORAGE_REQUEST_ID: Final = REQUEST_NUMBERS["storage"].start
@@ -50,6 +54,7 @@ class HistoryGaps(PeerProtocol):
     def __init__(self, host: Host, talk: BlockExchange) -> None:
         self._host, self._node, self._block_exchange = host, host.node, talk
         self._height = 0
+        self._stalled_polls = 0
         self._failed_polls = 0
         self._proof_requests: set[tuple[int, int]] = set()
         """The requests already sent for the missing validator-set proof, as (session number, epoch)."""
@@ -63,7 +68,7 @@ class HistoryGaps(PeerProtocol):
         if ahead and self.due_ms is not None and height == self._height:
             self._check_block_availability(ahead, height + 1)
         else:
-            self._failed_polls = 0
+            self._stalled_polls = self._failed_polls = 0
         is_asking = self._request_validator_proofs()
         self.due_ms = host.now_ms + _POLL_INTERVAL_MS if ahead or is_asking or height != self._height else None
         self._height = height
@@ -132,13 +137,21 @@ class HistoryGaps(PeerProtocol):
         hopeful = [session for session in ahead if session.first_height <= wanted]
         for session in hopeful:
             self._send_query(session, Query(_STORAGE_REQUEST_ID, "storage", ()))
-        self._failed_polls = 0 if hopeful else self._failed_polls + 1
-        if hopeful:
-            return
-        kept = ", ".join(f"{each.identity.name} from height {each.first_height}" for each in ahead[:8])
-        sentence = (
-            f"this node needs block {wanted}, and its peers keep only later ones: {kept}. Add an archive as a peer"
+        pruned = {session.key: session for session in ahead if session.first_height > wanted}
+        self._stalled_polls += 1
+        is_withheld = (
+            self._stalled_polls >= _POLLS_BEFORE_DISBELIEF
+            and credible_height(node.validators, pruned, is_relaying=False) >= wanted
         )
+        if hopeful and not is_withheld:
+            self._failed_polls = 0
+            return
+        self._failed_polls += 1
+        kept = ", ".join(f"{each.identity.name} from height {each.first_height}" for each in [*pruned.values()][:8])
+        sentence = f"this node needs block {wanted}, and its peers keep only later ones: {kept}"
+        if hopeful:
+            sentence += f". It is offered, but not sent, by {', '.join(each.identity.name for each in hopeful[:8])}"
+        sentence += ". Add an archive as a peer"
         if node.genesis.engine == "simplex":
             sentence += ", or move chain.db* away (never votes.db) and set from_snapshot in config.json"
         if self._failed_polls % _POLLS_BETWEEN_WARNINGS == 1:

@@ -1,0 +1,69 @@
+"""When a lagging node gives up on a block that some of its peers have pruned."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from p2pledger.engine.network.gaps import HistoryGaps
+from p2pledger.engine.node.effects import Halt
+
+PRUNED, KEPT = 21, 1
+
+
+class LaggingHost:
+    """One of four validators, at height 7. The others are at 39, and report these first heights."""
+
+    def __init__(self, *first_heights):
+        self.now_ms, self.own_height, self.effects = 0, 7, []
+        self.nodes = {bytes([number]): peer(number, first) for number, first in enumerate(first_heights)}
+        members = [SimpleNamespace(weight=1)] * 4
+        self.node = SimpleNamespace(
+            validators=SimpleNamespace(members=members, total_weight=4, signer_index=ord),
+            retention=SimpleNamespace(keeps_validator_proofs=True, proved_epoch=0),
+            final_block=SimpleNamespace(header=SimpleNamespace(epoch=0)),
+            genesis=SimpleNamespace(engine="simplex"),
+        )
+        self.gaps = HistoryGaps(self, self)
+
+    def send(self, session, query):
+        pass
+
+    def emit(self, effect):
+        self.effects.append(effect)
+
+    def halts_within(self, seconds):
+        for _ in range(seconds):
+            self.now_ms += 1_000
+            self.gaps.poll()
+        return [effect for effect in self.effects if isinstance(effect, Halt)]
+
+
+def peer(number, first_height):
+    identity = SimpleNamespace(name=f"node-{number}")
+    heights = {"first_height": first_height, "final_height": 39}
+    return SimpleNamespace(key=bytes([number]), number=number, identity=identity, questions=set(), **heights)
+
+
+def test_a_block_that_all_have_pruned_stops_the_node_within_seconds():
+    assert LaggingHost(PRUNED, PRUNED, PRUNED).halts_within(10)
+
+
+def test_an_offer_counts_for_two_minutes():
+    host = LaggingHost(PRUNED, KEPT, PRUNED)
+    assert not host.halts_within(120)
+    assert "offered, but not sent, by node-1" in repr(host.halts_within(10)[0])
+
+
+def test_a_slow_archive_gets_that_time_for_each_block():
+    host = LaggingHost(PRUNED, KEPT, PRUNED)
+    for _ in range(5):
+        host.halts_within(100)
+        host.own_height += 1
+    assert host.effects == []
+
+
+@pytest.mark.parametrize("first_heights", [(PRUNED, KEPT, KEPT), (KEPT, KEPT, KEPT)])
+def test_one_peer_that_claims_to_have_pruned_cannot_stop_the_node(first_heights):
+    host = LaggingHost(*first_heights)
+    host.halts_within(600)
+    assert host.effects == []
