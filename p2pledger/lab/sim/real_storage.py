@@ -19,6 +19,7 @@ from typing import Final
 import msgpack
 
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_node_directory
+from p2pledger.engine.network import older_clients
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server import checkpoints, scrubbing, startup_repair
@@ -113,6 +114,9 @@ class RealStorage:
             connector = Connector(self._world)
             stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, connector)))
             stack.enter_context(runtime.replaced(startup_repair, "serve_from_store", connector.serve_stored))
+            # A simulated node may speak wire version 1 under any rules, which no release does. Repairs need its
+            # whole answers, so it must not take them for those to an old client.
+            stack.enter_context(runtime.replaced(older_clients, "_LAST_READABLE_RULES", {}))
             seeded = SimpleNamespace(**vars(os) | {"urandom": self._chance.randbytes})  # The id of a record log.
             stack.enter_context(runtime.replaced(record_log, "os", seeded))
             for module, name, values in _SETTINGS:

@@ -169,6 +169,17 @@ def test_a_side_may_be_matched_in_the_block_that_locks_its_trade():
     assert not findings(draw_scenario(841_360))
 
 
+@pytest.mark.slow
+def test_a_repair_gets_the_receipts_of_bundles_from_peers_of_wire_version_1():
+    assert not findings(draw_scenario(841_890))
+
+
+@pytest.mark.slow
+def test_a_peer_that_withholds_pruned_blocks_does_not_hide_the_gap():
+    outcome = run_walk(draw_scenario(842_425))
+    assert (outcome.violations, "recovery: stop without blocks" in dict(outcome.reached)) == ((), True)
+
+
 def test_a_key_that_will_be_replaced_is_never_the_only_validator():
     scenario = draw_scenario(300_041)
     assert scenario.replaced
