@@ -3,8 +3,8 @@
 * **Blocks.** A node whose sync is stuck asks its peers for the oldest height that they keep. Those that have pruned the
   next block are not asked for it again. If all have, the node reports it, and stops with ``blocks_pruned``. Unless the
   node is a new observer, it stops only if more than f of the validators are ahead, so one lying peer cannot stop it.
-  Nor can a peer hide the gap by claiming a block that it never sends: once more than f of the validators have pruned
-  the block, such claims count for two minutes.
+  If some have pruned the block and the others only offer it, the node logs ``block_withheld`` after two minutes. It
+  keeps asking, since it cannot distinguish a faulty peer from a slow archive.
 * **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
   It asks its peers for that epoch's proof, one after the other, and verifies the answer. Its signers may have
   retired, so it must also agree with the node's own state and blocks.
@@ -39,10 +39,10 @@ __all__: list[str] = []
 _POLL_INTERVAL_MS: Final = 1_000
 _POLLS_BEFORE_STOP: Final = 8
 """Consecutive checks that must find the next block pruned everywhere. An archive has that long to connect."""
-_POLLS_BEFORE_DISBELIEF: Final = 120
-"""Consecutive checks without a new block, after which a peer's claim to keep that block no longer counts."""
 _POLLS_BETWEEN_WARNINGS: Final = 60
 """The checks after which a node that keeps running repeats the warning."""
+_POLLS_BEFORE_WITHHELD: Final = 120
+"""Consecutive checks without a new block, after which the peers that offer it are reported."""
 _STORAGE_REQUEST_ID: Final = REQUEST_NUMBERS["storage"].start
 
 
@@ -137,29 +137,34 @@ class HistoryGaps(PeerProtocol):
         hopeful = [session for session in ahead if session.first_height <= wanted]
         for session in hopeful:
             self._send_query(session, Query(_STORAGE_REQUEST_ID, "storage", ()))
-        pruned = {session.key: session for session in ahead if session.first_height > wanted}
-        self._stalled_polls += 1
-        is_withheld = (
-            self._stalled_polls >= _POLLS_BEFORE_DISBELIEF
-            and credible_height(node.validators, pruned, is_relaying=False) >= wanted
-        )
-        if hopeful and not is_withheld:
-            self._failed_polls = 0
-            return
-        self._failed_polls += 1
-        kept = ", ".join(f"{each.identity.name} from height {each.first_height}" for each in [*pruned.values()][:8])
-        sentence = f"this node needs block {wanted}, and its peers keep only later ones: {kept}"
+        self._failed_polls = 0 if hopeful else self._failed_polls + 1
         if hopeful:
-            sentence += f". It is offered, but not sent, by {', '.join(each.identity.name for each in hopeful[:8])}"
-        sentence += ". Add an archive as a peer"
-        if node.genesis.engine == "simplex":
-            sentence += ", or move chain.db* away (never votes.db) and set from_snapshot in config.json"
+            if len(hopeful) < len(ahead):
+                self._report_withheld(hopeful, wanted)
+            return
+        kept = ", ".join(f"{each.identity.name} from height {each.first_height}" for each in ahead[:8])
+        sentence = f"this node needs block {wanted}, and its peers keep only later ones: {kept}. {self._remedy()}"
         if self._failed_polls % _POLLS_BETWEEN_WARNINGS == 1:
             host.emit(Log("error", "blocks_pruned", (("height", wanted), ("sentence", sentence))))
         is_new = wanted == 1 and len(ahead) == len(host.nodes) and not node.is_validator(node.keypair.public_key)
         is_credible = credible_height(node.validators, host.nodes, is_relaying=False) >= wanted
         if self._failed_polls >= _POLLS_BEFORE_STOP and (is_new or is_credible):
             host.emit(Halt("blocks_pruned", sentence))
+
+    def _report_withheld(self, offering: list[PeerSession], wanted: int) -> None:
+        self._stalled_polls += 1
+        overdue_polls = self._stalled_polls - _POLLS_BEFORE_WITHHELD
+        if overdue_polls >= 0 and overdue_polls % _POLLS_BETWEEN_WARNINGS == 0:
+            names = ", ".join(each.identity.name for each in offering[:8])
+            sentence = f"block {wanted} has not arrived from {names}, and the other peers have pruned it. "
+            fields = ("height", wanted), ("sentence", sentence + self._remedy())
+            self._host.emit(Log("error", "block_withheld", fields))
+
+    def _remedy(self) -> str:
+        advice = "Add an archive as a peer"
+        if self._node.genesis.engine == "simplex":
+            advice += ", or move chain.db* away (never votes.db) and set from_snapshot in config.json"
+        return advice
 
 
 add_released_names(__name__)

@@ -438,6 +438,8 @@ class StoredMachine(Machine):
                 self._reach(f"recovery: {path}")
         if (event, kind) == ("store_damaged", "file"):
             self._later(_RESTART_US, self._restart)
+        if event == "block_withheld":  # The operator stops the node, and follows the same advice.
+            self._later(_RESTART_US, lambda _: self._fail(NodeStopped(sentence, code="blocks_pruned")))
         if event == "repair_waiting" and NO_SNAPSHOT_HINT in sentence:
             self.world.after(_PATIENCE_US, partial(self._give_up_chain, self.incarnation))
         if event in _ONLY_AFTER_DAMAGE and self.is_honest and not self.damaged:

@@ -1,4 +1,4 @@
-"""When a lagging node gives up on a block that some of its peers have pruned."""
+"""What a lagging node reports about a block that some of its peers have pruned."""
 
 from types import SimpleNamespace
 
@@ -48,13 +48,17 @@ def test_a_block_that_all_have_pruned_stops_the_node_within_seconds():
     assert LaggingHost(PRUNED, PRUNED, PRUNED).halts_within(10)
 
 
-def test_an_offer_counts_for_two_minutes():
-    host = LaggingHost(PRUNED, KEPT, PRUNED)
-    assert not host.halts_within(120)
-    assert "offered, but not sent, by node-1" in repr(host.halts_within(10)[0])
+@pytest.mark.parametrize("first_heights", [(PRUNED, KEPT, PRUNED), (PRUNED, KEPT)])
+def test_an_offer_without_delivery_is_reported_each_minute_and_never_stops_the_node(first_heights):
+    host = LaggingHost(*first_heights)
+    host.halts_within(120)
+    assert host.effects == []
+    assert not host.halts_within(600)
+    assert [effect.event for effect in host.effects] == ["block_withheld"] * 10
+    assert "block 8 has not arrived from node-1," in repr(host.effects[0])
 
 
-def test_a_slow_archive_gets_that_time_for_each_block():
+def test_a_slow_archive_gets_two_minutes_for_each_block():
     host = LaggingHost(PRUNED, KEPT, PRUNED)
     for _ in range(5):
         host.halts_within(100)
@@ -62,8 +66,7 @@ def test_a_slow_archive_gets_that_time_for_each_block():
     assert host.effects == []
 
 
-@pytest.mark.parametrize("first_heights", [(PRUNED, KEPT, KEPT), (KEPT, KEPT, KEPT)])
-def test_one_peer_that_claims_to_have_pruned_cannot_stop_the_node(first_heights):
-    host = LaggingHost(*first_heights)
+def test_nothing_is_reported_while_no_peer_has_pruned_the_block():
+    host = LaggingHost(KEPT, KEPT, KEPT)
     host.halts_within(600)
     assert host.effects == []
