@@ -114,8 +114,8 @@ class RealStorage:
             connector = Connector(self._world)
             stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, connector)))
             stack.enter_context(runtime.replaced(startup_repair, "serve_from_store", connector.serve_stored))
-            # A simulated node may speak wire version 1 under any rules, which no release does. Repairs need its
-            # whole answers, so it must not take them for those to an old client.
+            # Scenarios use wire version 1 to test its routing under the newest rules. A real peer of that version is
+            # an old release, for which a node leaves out receipts that it cannot read. A repair needs them all.
             stack.enter_context(runtime.replaced(older_clients, "_LAST_READABLE_RULES", {}))
             seeded = SimpleNamespace(**vars(os) | {"urandom": self._chance.randbytes})  # The id of a record log.
             stack.enter_context(runtime.replaced(record_log, "os", seeded))
