@@ -56,6 +56,8 @@ class HistoryGaps(PeerProtocol):
         self._height = 0
         self._stalled_polls = 0
         self._failed_polls = 0
+        self._claimed_heights: dict[int, int] = {}
+        """The peers' final heights while this node is behind, by session number."""
         self._proof_requests: set[tuple[int, int]] = set()
         """The requests already sent for the missing validator-set proof, as (session number, epoch)."""
 
@@ -65,6 +67,8 @@ class HistoryGaps(PeerProtocol):
             return
         height = self._block_exchange.own_height
         ahead = [session for session in host.nodes.values() if session.final_height > height]
+        if ahead:
+            ahead += self._track_silent_peers(height)
         if ahead and self.due_ms is not None and height == self._height:
             self._check_block_availability(ahead, height + 1)
         else:
@@ -131,6 +135,15 @@ class HistoryGaps(PeerProtocol):
                 self._send_query(session, Query(epoch, "turns", (epoch, 0)))
                 return True
         return False
+
+    def _track_silent_peers(self, height: int) -> list[PeerSession]:
+        """Record the peers' heights, and return the peers that were ahead until the sync reset their heights to 0.
+
+        In the chain family, it does so for half a minute after one late answer. Such a peer may still have the block.
+        """
+        sessions, earlier = self._host.nodes.values(), self._claimed_heights
+        self._claimed_heights = {each.number: each.final_height or earlier.get(each.number, 0) for each in sessions}
+        return [each for each in sessions if each.final_height <= height < self._claimed_heights[each.number]]
 
     def _check_block_availability(self, ahead: list[PeerSession], wanted: int) -> None:
         host, node = self._host, self._node

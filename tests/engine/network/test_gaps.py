@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger.engine.network.gaps import HistoryGaps
+from p2pledger.engine.network.sync import Sync
 from p2pledger.engine.node.effects import Halt
 
 PRUNED, KEPT = 21, 1
@@ -36,6 +37,21 @@ class LaggingHost:
             self.now_ms += 1_000
             self.gaps.poll()
         return [effect for effect in self.effects if isinstance(effect, Halt)]
+
+
+class ChainFamilyHost(LaggingHost):
+    """In the chain family, the sync ignores a silent peer's height for half a minute. No peer sends blocks here."""
+
+    def __init__(self, *first_heights):
+        super().__init__(*first_heights)
+        self.node.genesis.engine = "dpos"
+        self.sync = Sync(is_proved=False)
+
+    def halts_within(self, seconds):
+        for _ in range(seconds):
+            self.sync.next_request(self.nodes, self.own_height, self.own_height, self.now_ms, lambda block: False)
+            halts = super().halts_within(1)
+        return halts
 
 
 def peer(number, first_height):
@@ -70,3 +86,25 @@ def test_nothing_is_reported_while_no_peer_has_pruned_the_block():
     host = LaggingHost(KEPT, KEPT, KEPT)
     host.halts_within(600)
     assert host.effects == []
+
+
+def test_a_silent_archive_does_not_stop_a_node_of_the_chain_family():
+    host = ChainFamilyHost(PRUNED, KEPT, PRUNED)
+    assert not host.halts_within(120)
+    assert host.effects == []
+    assert not host.halts_within(600)
+    assert [effect.event for effect in host.effects] == ["block_withheld"] * 10
+    assert "block 8 has not arrived from node-1," in repr(host.effects[0])
+
+
+def test_a_node_of_the_chain_family_stops_once_the_silent_archive_has_disconnected():
+    host = ChainFamilyHost(PRUNED, KEPT, PRUNED)
+    assert not host.halts_within(20)
+    del host.nodes[bytes([1])]
+    assert host.halts_within(10)
+
+
+def test_a_peer_without_blocks_does_not_count_as_a_silent_archive():
+    host = ChainFamilyHost(PRUNED, KEPT, PRUNED)
+    host.nodes[bytes([1])].final_height = 0
+    assert host.halts_within(10)
