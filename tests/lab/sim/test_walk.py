@@ -180,6 +180,11 @@ def test_a_peer_that_withholds_pruned_blocks_does_not_hide_the_gap():
     assert (outcome.violations, "recovery: stop without blocks" in dict(outcome.reached)) == ((), True)
 
 
+@pytest.mark.slow
+def test_a_side_above_its_cap_may_settle_in_the_block_that_closes_out_its_trade():
+    assert not findings(draw_scenario(844_466))
+
+
 def test_a_key_that_will_be_replaced_is_never_the_only_validator():
     scenario = draw_scenario(300_041)
     assert scenario.replaced

@@ -6,11 +6,14 @@ paid_in     a scheduled task of the market                       the receivers i
 pledged     withdraw_cover, leave_market; a task, where the      the owner's free units; its creditors
             owner has debts or is in default
 free        a scheduled task, up to a clearing debt              its creditor
+free        the task that novates a trade, up to the agreed      the central counterparty; the member
+            legs of a side that settles gross
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from p2pledger.engine.ledger.books import Books
@@ -18,10 +21,12 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, OpenAction,
 from p2pledger.market.conditions.markets import MarketRow, Member, market_of
 from p2pledger.market.conditions.published import PublishedValue, published_key
 from p2pledger.market.features.netting.cover import Debt
-from p2pledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.market.features.netting.cycles import Entry, Net, cycle_id
 from p2pledger.market.features.netting.debts import open_claim, open_gain
 from p2pledger.market.features.netting.defaults import DefaultRow, default_id
 from p2pledger.market.features.netting.guarantees import has_sides
+from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.features.settlement.rows import NOVATED, InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.primitives.market import netting
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
@@ -148,3 +153,37 @@ def add_due_work(ways: Ways, before: Books, after: Books, spots: Mapping[Spot, i
                 if creditors or before.row(DefaultRow, DefaultRow.key(default_id(market, who))):
                     ways.leave(asset, who, bucket, units, reference)
                     ways.gains |= {(asset, creditor) for creditor in creditors}
+
+
+def new_gross_sides(before: Books, after: Books) -> Iterator[bytes]:
+    """Yield the sides that a block has both created and rightly settled gross. No earlier row or task names them.
+
+    Such a side is a performing member's. It settles no earlier than its trade could, and moves no more than she agreed.
+    """
+    for trade, _, _ in after.state.changes(before.state, InstructionRow.table, None, 100_000):
+        was, row = before.row(InstructionRow, trade), after.row(InstructionRow, trade)
+        if not (was and was.is_open and was.is_principal and row and row.rule == NOVATED):
+            continue
+        market, legs = market_of(before, was.calendar), [leg for leg in legs_of(after, trade) if not leg.is_charge]
+        netted = {key[29:61] for key, entry in after.rows(Entry, Entry.prefix(market.id)) if not entry.is_removed}
+        for who in dict.fromkeys(leg.giver for leg in legs):
+            identifier, member = side_id(trade, who), before.row(Member, Member.key(market.id, who))
+            side = after.row(InstructionRow, identifier)
+            if side is None or side.settlement is not Settlement.SETTLED or identifier in netted:
+                continue
+            if member is None or member.is_in_default or side.holds or side.final.time_ms < was.settle_from_ms:
+                continue
+            moved = Counter()
+            for leg in legs_of(after, identifier):
+                moved[leg.giver, leg.taker, leg.asset] += leg.amount
+            if moved <= _agreed_side(legs, who, market.central_counterparty):
+                yield identifier
+
+
+def _agreed_side(legs: Iterable[LegRow], who: bytes, central: bytes) -> Counter[tuple[bytes, bytes, bytes]]:
+    """Return an account's legs with the central counterparty opposite, by deliverer, receiver and asset."""
+    amounts = Counter()
+    for leg in legs:
+        amounts[who, central, leg.asset] += leg.amount * (leg.giver == who)
+        amounts[central, who, leg.asset] += leg.amount * (leg.taker == who)
+    return amounts

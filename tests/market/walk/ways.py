@@ -216,6 +216,8 @@ class _Walked:
     def ways(self, due: Sequence[DueItem]) -> Ways:
         if due:
             netting.add_due_work(self.found, self.before, self.after, self.spots)
+            for side in netting.new_gross_sides(self.before, self.after):
+                self._settlement(side)
         repos.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         obligations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         board.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])

@@ -1,7 +1,8 @@
 """Each charge is paid or owed exactly once, when it falls due (docs/market/charges.md).
 
 A trade's own charges fall due when it settles. Added ones also do when it is novated, or ends after a part. A market
-that nets cash alone may wait for its cycle. No charge enters a cycle, bears a penalty, or is lost in a novation.
+that nets cash alone may wait for its cycle, and so may a side that settles gross on its novation during a close. No
+charge enters a cycle, bears a penalty, or is lost in a novation.
 """
 
 from __future__ import annotations
@@ -10,8 +11,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.markets import market_of
-from p2pledger.market.features.netting.cycles import Entry
+from p2pledger.market.conditions.markets import MarketRow, market_of
+from p2pledger.market.features.netting.cycles import CycleRow, Entry, Phase, cycle_id, rank_of
 from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.settlement.fails.parts import Pieces
@@ -54,13 +55,24 @@ def _due(books: Books, trade: bytes, row: InstructionRow | None) -> Counter[Rout
     return _by_route(row.added_charges if is_due else ())
 
 
+def _may_wait(block: Block, market: MarketRow, trade: bytes, row: InstructionRow) -> bool:
+    """Return whether charges that fell due in this block may wait for the end of the market's present cycle."""
+    if market.mode is NettingMode.CASH:
+        return True
+    if row.by != market.central_counterparty or block.before.row(InstructionRow, trade):
+        return False
+    cycle = cycle_id(market, market.cycle)
+    is_closing = block.after.row(CycleRow, CycleRow.key(cycle)).phase is not Phase.OPEN
+    return is_closing and block.after.row(Entry, Entry.key(cycle, rank_of(trade, row))) is None
+
+
 class Charges:
     def __init__(self, counts: Counter[str]) -> None:
         self._counts = counts
         self._open: defaultdict[bytes, Counter[Route]] = defaultdict(Counter)
         """By trade: the charges that are due, and neither paid nor owed."""
         self._cycles: dict[bytes, tuple[str, int]] = {}
-        """By trade: the cash cycle that its charges may wait for."""
+        """By trade: the cycle that its charges may wait for."""
 
     def block(self, block: Block) -> Iterator[str]:
         if block.rules_version < 9:
@@ -69,7 +81,7 @@ class Charges:
             if due := _due(block.after, trade, row) - _due(block.before, trade, was):
                 self._counts["charges: fell due"] += len(due)
                 self._open[trade].update(due)
-                if (market := market_of(block.after, row.calendar)) and market.mode is NettingMode.CASH:
+                if (market := market_of(block.after, row.calendar)) and _may_wait(block, market, trade, row):
                     self._cycles.setdefault(trade, (market.name, market.cycle))
             if row and row.rule == NOVATED and row.is_principal and not (was and was.rule == NOVATED):
                 yield from self._novation(block.after, trade)
