@@ -235,6 +235,10 @@ class Institution:
                 known.by_key[one.key] = known.by_key[one.key].with_trailing_dot_of(one)
         return list(known.by_key.values())
 
+    def listed_node_keys(self, name: str) -> set[bytes]:
+        """Return the key that the network file gives this node, if any. Later contacts choose their own names."""
+        return {one.key for one in self.network().nodes if one.name == name}
+
     def fixed_addresses(self) -> Mapping[bytes, tuple[str, int]]:
         """Return the peers' addresses that the node's settings prescribe, or their copy after a lost disk."""
         if self.card.has_node:

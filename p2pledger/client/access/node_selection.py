@@ -73,6 +73,9 @@ async def connect_institution(
         asks_own = (institution.node_folder / CONFIG_FILE).exists()
     own = [institution.local_endpoint()] if asks_own else []
     others = [place for name, place in named if node in ("", name) and not (own and name == card.name)]
+    if node:
+        listed = institution.listed_node_keys(node)
+        others.sort(key=lambda place: place.node_key not in listed)
     owner = member or card.name
     has_key = bool(member) or not card.has_node or owner in consortium.member_keys
     abroad = consortium.keypair(owner) if has_key else load_keypair(institution.node_folder)

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from contextvars import copy_context
 from dataclasses import replace
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -20,9 +20,10 @@ from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, describe_node_faults, is_institution
 from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
+from p2pledger.client.api.claims import Claims
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
-from p2pledger.client.api.references import names_with_accounts
+from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.client.api.wallets import Wallet
 from p2pledger.engine.directory.config import load_config, load_keypair
@@ -35,6 +36,8 @@ from p2pledger.primitives.notation.values import Names
 
 if TYPE_CHECKING:
     from p2pledger.client.access.institution import Institution
+    from p2pledger.primitives.chain.blocks import Header
+    from p2pledger.primitives.chain.genesis import Genesis
 
 __all__ = ["TableReader", "decimals_of", "issuer_of", "load_consortium", "require_asset", "table_rows"]
 
@@ -47,10 +50,11 @@ class RemoteNetwork:
     """Access to a cluster that another process runs, or to an institution's network. Only a cluster has a ``state``.
 
     With ``hides_lookups`` it reads all parties, so that no node learns which ones a confidential command concerns.
+    ``node`` is a node that the user trusts, by default that of a command's ``--node``. It answers the lookups of names.
     Raises BadConfiguration if the directory is neither, and InvalidInput if the cluster is not running.
     """
 
-    def __init__(self, directory: Path, *, hides_lookups: bool = False) -> None:
+    def __init__(self, directory: Path, *, hides_lookups: bool = False, node: str = "") -> None:
         self.directory, self._hides_lookups = directory, hides_lookups
         self._ahead: tuple[object, int] = None, 0
         """The identity of the last cluster.json that was read, and its clock offset."""
@@ -61,12 +65,25 @@ class RemoteNetwork:
             Consortium.load(directory), resolver=self.names_for, policy_keys=self._fetch_policy_keys
         )
         self.institution = _load_institution(directory)
+        self._named_node, self._claims = "", Claims(self.consortium.genesis)
+        if self.institution is not None:
+            self._trust_nodes(self.institution, node or _typed_node())
         if self.institution is None:
             self.state: ClusterState = running_state(directory)
         elif self.institution.card.is_validator:
             with suppress(BadConfiguration):  # A newcomer's node key is not in the genesis, but earns fees and rewards.
                 own = {self.institution.card.name: load_keypair(self.institution.node_folder)}
                 self.consortium = replace(self.consortium, node_keys={**self.consortium.node_keys, **own})
+
+    def _trust_nodes(self, institution: Institution, named: str) -> None:
+        """Trust the institution's own node and the named one. The others must prove names and decimals."""
+        card, genesis = institution.card, self.consortium.genesis
+        trusted = {bytes.fromhex(card.node_key)} if card.has_node else set()
+        if named:
+            names = [one.name for one in institution.contacts()] + [card.name] * card.has_node
+            self._named_node = named if named in names else ""
+            trusted |= institution.listed_node_keys(named)
+        self._claims = Claims(genesis, trusted, partial(_known_headers, self.directory, genesis))
 
     @cached_property
     def names(self) -> Names:
@@ -94,7 +111,7 @@ class RemoteNetwork:
         from concurrent.futures import ThreadPoolExecutor
 
         async def connect_and_query() -> _T:
-            async with self._open_session("", node) as client:
+            async with self._open_session("", node or self._named_node) as client:
                 return await request(client)
 
         with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
@@ -211,6 +228,7 @@ class RemoteNetwork:
             async with connect_institution(
                 self.institution, replace(consortium, resolver=None) if is_own else consortium, member, node
             ) as client:
+                client._use_claims(self._claims)
                 yield client
             return
         founders = {one.name for one in consortium.genesis.members}
@@ -298,6 +316,18 @@ def refuse_submissions_to_observer(client: Client, directory: Path, node: str) -
 
     if node and is_observer():
         client.before_submit = refuse
+
+
+def _typed_node() -> str:
+    typed = TYPED_ARGUMENTS.get()
+    return node if isinstance(typed, Mapping) and isinstance(node := typed.get("node"), str) else ""
+
+
+def _known_headers(directory: Path, genesis: Genesis) -> Sequence[Header]:
+    """Return the directory's pinned header, and the newest in its node's store if that can be read."""
+    from p2pledger.client.access.trust_anchor import load_trust_anchor
+
+    return load_trust_anchor(directory, genesis, lambda _: None, frozenset()).headers
 
 
 def _load_institution(directory: Path) -> Institution | None:

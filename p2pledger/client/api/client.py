@@ -16,8 +16,9 @@ A transaction with an idempotency key (``once``) takes effect once, whichever pr
     outcome = await client.transact([Transfer(alice, bob, asset, 5)], alice, [keypair], once="T-17")
     outcome.check()  # raises Refused if the transaction failed
 
-A client trusts its node, and checks only that it is a validator. For proof, request a ``row`` or a ``block`` and verify
-its certificates.
+A client trusts the nodes that it is given, and checks only that they are validators. For proof, request a ``row`` or a
+``block`` and verify its certificates. ``p2pledger.connect`` also finds other nodes, which must prove names and decimals
+(``claims.py``).
 
 Reads come from a node that is current. Otherwise the client moves to another node, or raises ``StaleAnswer``.
 

@@ -10,16 +10,18 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.shared_reads import SharedReads
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.names import node_names
 from p2pledger.primitives.responses.queries import RowsAnswer
 
 _VALIDATORS_TABLE: Final = 7
 _LOOKALIKES_TABLE: Final = 22
-_PARTY_NAME_KIND: Final = 2
+PARTY_NAME_KIND: Final = 2
 """The code for a party's name in the ledger's table of registered names."""
+LEI_KIND: Final = 3
 _GOVERNANCE_TABLE: Final = 53
 _READERS_PREFIX: Final = b"\x01"
 """The first byte of a reader's row key. Rows are read directly because, unlike views, all releases serve them."""
@@ -39,7 +41,7 @@ async def all_decimals(client: Queries) -> dict[bytes, int]:
         after = lines[-1].asset
 
 
-async def fetch_node_names(client: Client) -> dict[bytes, str]:
+async def fetch_node_names(client: SharedReads) -> dict[bytes, str]:
     """Return the names, by node key, of all past and present validators and of the read-only nodes."""
     seats = []
     for data in (await rows_of_kind(client, _VALIDATORS_TABLE)).values():
@@ -57,7 +59,7 @@ async def fetch_node_names(client: Client) -> dict[bytes, str]:
     return node_names(client.genesis.engine, seats, readers)
 
 
-async def accounts_shadowed_by_names(client: Client, names: Iterable[str]) -> frozenset[bytes]:
+async def accounts_shadowed_by_names(client: SharedReads, names: Iterable[str]) -> frozenset[bytes]:
     """Return the existing accounts whose hexadecimal identifier is used as one of these names.
 
     An account that the client may not read counts as existing.
@@ -73,7 +75,7 @@ async def accounts_shadowed_by_names(client: Client, names: Iterable[str]) -> fr
     return frozenset(found)
 
 
-async def rows_of_kind(client: Client, table: int, kind: bytes = b"") -> dict[bytes, bytes]:
+async def rows_of_kind(client: SharedReads, table: int, kind: bytes = b"") -> dict[bytes, bytes]:
     """Return the rows of a public table, or of one kind in it. A node too old to have the table has no rows."""
     found: dict[bytes, bytes] = {}
     after = kind.ljust(81, b"\0") if kind else b""
@@ -93,21 +95,26 @@ def _decode_single_field(row: bytes) -> Fields:
     return Fields(decode(row, limit_bytes=len(row), what="row"), what="row", count=2, version=1)
 
 
-async def fetch_accounts_named(client: Client, texts: Sequence[str], kind: int = _PARTY_NAME_KIND) -> dict[str, bytes]:
+async def fetch_accounts_named(
+    client: SharedReads, texts: Sequence[str], kind: int = PARTY_NAME_KIND
+) -> dict[str, bytes]:
     """Return the accounts of the parties whose names look like these texts, by their exact names."""
     if not texts:
         return {}
     from p2pledger.primitives.market.lookalikes import name_keys
 
-    keys, found = [key for text in texts for key in name_keys(kind, text)], {}
-    for row in (await fetch_rows(client, _LOOKALIKES_TABLE, keys)).values():
-        fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
-        _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
-        found[name] = account
-    return found
+    keys = [key for text in texts for key in name_keys(kind, text)]
+    return dict(map(decode_name_row, (await fetch_rows(client, _LOOKALIKES_TABLE, keys)).values()))
 
 
-async def fetch_rows(client: Client, table: int, prefixes: Sequence[bytes]) -> dict[bytes, bytes]:
+def decode_name_row(row: bytes) -> tuple[str, bytes]:
+    """Return the name or LEI in a row of the table of look-alikes, and its party. Raises PeerFault."""
+    fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
+    _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
+    return name, account
+
+
+async def fetch_rows(client: SharedReads, table: int, prefixes: Sequence[bytes]) -> dict[bytes, bytes]:
     """Return the rows with these 32-byte keys. A shorter prefix gets up to two, which shows whether it is unique."""
     found: dict[bytes, bytes] = {}
     queries = [("rows", (table, _key_before(prefix), 1 if len(prefix) == 32 else 2)) for prefix in prefixes]

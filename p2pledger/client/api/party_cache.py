@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import (
+    LEI_KIND,
     accounts_shadowed_by_names,
     all_decimals,
     fetch_accounts_named,
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _PARTIES_TABLE: Final = 6
-_LEI_KIND: Final = 3
 _FEW_PARTIES: Final = 64
 """Fewer parties than this fit one small response."""
 PARTIES_PER_NAME: Final = 10
@@ -213,12 +213,12 @@ async def fetch_names(client: Client, required: Sequence[str] = (), optional: It
     cache, decimals = PartyCache(client.genesis), await all_decimals(client)
     await cache.load_nodes(client)
     await cache.look_up_many(client, [*required, *optional])
-    names = await names_with_accounts(client, cache.to_names(decimals), required)
+    names = await names_with_accounts(client, client._with_claims(cache.to_names(decimals)), required)
     unknown = [x for x in required if x and not (names.prefixes.get(x.strip().lower()) or names.find_account(x))]
     if not unknown:
         return names
     await cache.look_up_similar(client, unknown)
-    return replace(cache.to_names(decimals), prefixes=names.prefixes)
+    return replace(client._with_claims(cache.to_names(decimals)), prefixes=names.prefixes)
 
 
 async def estimate_party_count(client: Client) -> int:
@@ -263,7 +263,7 @@ async def fetch_parties(
     accounts = {key for key in keys if isinstance(key, bytes)}
     accounts.update(bytes.fromhex(x) if is_full_id(x) else genesis_account_id(x) for x in texts if x.isprintable())
     accounts.update((await fetch_accounts_named(client, texts)).values())
-    accounts.update((await fetch_accounts_named(client, [*filter(None, leis)], _LEI_KIND)).values())
+    accounts.update((await fetch_accounts_named(client, [*filter(None, leis)], LEI_KIND)).values())
     found = {}
     for account, row in (await fetch_rows(client, _PARTIES_TABLE, sorted(accounts))).items():
         values = decode(row, limit_bytes=len(row), what="party")

@@ -163,7 +163,8 @@ async def names_with_accounts(client: Queries, names: Names, given: object) -> N
             found[digits.lower()] = await find_sub_accounts(cast("Client", client), digits)
             continue
         try:
-            found[digits] = tuple(line.id for line in (await client.identifiers("account", digits)).statement.lines)
+            lines = (await client.identifiers("account", digits)).statement.lines
+            found[digits] = tuple(line.id for line in lines if line.id.hex().startswith(digits))
         except RequestFailed as refusal:
             if refusal.code != "unknown_view":  # Nodes of earlier releases complete no accounts.
                 raise

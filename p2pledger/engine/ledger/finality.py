@@ -392,12 +392,12 @@ def check_handover(turn: ValidatorSetProof, genesis: Chain, sets: ValidatorSets)
             f"the validator-set proof for epoch {epoch} proves a row other than that epoch's validator set",
             code="bad_proof",
         )
-    members = (validators_of(headers[0], genesis, sets) if row is None else _decode_validators(row, epoch)).members
+    members = (validators_of(headers[0], genesis, sets) if row is None else decode_validators(row, epoch)).members
     return Validators(epoch, fixed[-1].members if fixed else members), headers[0]
 
 
-def _decode_validators(row: bytes, epoch: int) -> Validators:
-    """Decode and validate a proved VALIDATORS row, since a faulty quorum can certify any bytes."""
+def decode_validators(row: bytes, epoch: int) -> Validators:
+    """Decode and validate a VALIDATORS row. Even a proved one may be invalid: a faulty quorum certifies any bytes."""
     fields = Fields(
         decode(row, limit_bytes=_MAX_VALIDATOR_PROOF_BYTES, what="validators"), what="validators", count=2, version=1
     )

@@ -166,6 +166,10 @@ class Names:
     """The labels of the accounts and securities that have been looked up (``api/labels.py``)."""
     formats_labels: bool = dataclasses.field(default=False, kw_only=True)
     """Whether formatted fields show labels, which people read and the parser does not."""
+    on_account: Callable[[str, bytes], None] | None = dataclasses.field(
+        default=None, kw_only=True, repr=False, compare=False
+    )
+    """A callback that receives each text that ``find_account`` resolves without ``prefixes``, and its account."""
 
     def account_label(self, account: bytes) -> str:
         """Return an account's name for people, such as ``Alder/Carla``; empty if only its identifier is known."""
@@ -221,6 +225,13 @@ class Names:
             return _require_unique(
                 name, "accounts", {*begun, self.accounts.get(match_known_name(name, self.accounts), begun[0])}
             )
+        account = self._find_spelled_account(text)
+        if account is not None and self.on_account is not None:
+            self.on_account(text, account)
+        return account
+
+    def _find_spelled_account(self, text: str) -> bytes | None:
+        name = text.strip()
         if account := self._reserved_account(name):
             return account
         if _HEX_32_PATTERN.fullmatch(name):

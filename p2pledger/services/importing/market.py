@@ -135,7 +135,7 @@ class Market:
 
     async def _load_parties(self) -> None:
         self._names = await fetch_all_names(self.client)
-        self._accounts = dict(self._names.accounts)
+        self._accounts = _unshadowed_accounts(self._names)
         directory = (await fetch_all_pages(self.client.directory)).statement
         self.parties.update((line.account, line) for line in directory.lines if line.name)
 
@@ -504,6 +504,11 @@ def units(column: str, number: str, asset: AssetLine) -> int:
     return count
 
 
+def _unshadowed_accounts(names: Names) -> dict[str, bytes]:
+    """Return the parties by name, except those named after another account. Resolving them records their claims."""
+    return {name: account for name, account in names.accounts.items() if names.find_account(name) == account}
+
+
 class PartialMarket(Market):
     """It knows only the founders, the parties of local keys, and those that are looked up."""
 
@@ -528,7 +533,7 @@ class PartialMarket(Market):
             return
         new, old = await fetch_names(self.client, (), keys), self._names
         self._names = replace(new, accounts={**new.accounts, **old.accounts}, imitated={*new.imitated, *old.imitated})
-        self._accounts = {**self._names.accounts, **self._accounts}
+        self._accounts = _unshadowed_accounts(new) | self._accounts
 
     async def account(self, column: str, name: str) -> bytes:
         if not (name in self._accounts or name in self.bad_names or name in self._looked_up):

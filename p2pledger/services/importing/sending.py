@@ -247,6 +247,7 @@ class Sender:
         return [(job, OutboxEntry(*each)) for job, each in zip(jobs, signed, strict=True)]
 
     async def _deliver(self, signed: Sequence[tuple[Job, OutboxEntry]], done: Callable[[Job, Outcome], object]) -> None:
+        await self._market.client._prove_operations(operation for job, _ in signed for operation in job.operations)
         for attempts_left in reversed(range(_ATTEMPTS)):
             if self.is_dry_run or not signed:
                 steps = [Step(job.row.id, job.operations, job.needs + job.signers, x.signed) for job, x in signed]

@@ -51,6 +51,8 @@ class Identifiers:
                 raise Rejected(f"{text} and the LEI {lei} beside it are different parties", code=code)
             return account
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
+            if self.names.on_account is not None:
+                self.names.on_account(lei or text, parties[0])
             return parties[0]
         hint = suggest_closest(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"
         if "/" in name:

@@ -187,7 +187,9 @@ class Rounds:
             if (before is not None and before.type != "D") or request.type == "q":
                 break
             try:
-                made.append((request, await self._operation(request, before)))
+                operation = await self._operation(request, before)
+                await market.client._prove_operations([operation])  # A failure refuses this request alone.
+                made.append((request, operation))
                 if request.record:
                     last[request.chain or request.number] = request
             except Exception as error:

@@ -1,0 +1,153 @@
+"""Proves claims (``claims.py``) by Merkle proofs of their rows, under a header that a quorum has finalised.
+
+A name or an LEI is proved by its row in the table of look-alikes, and decimals by the asset's row. Only rows that exist
+are asked for, since a guest may not see the proof of an absence. A header certifies the state before its block, so a
+new row can be proved one block later.
+
+The node chooses the header. So a proof shows that an account has had the name, not that it still has it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final, TypeAlias
+
+import trio
+
+from p2pledger.client.api.claims import Claim, Claims, DecimalsClaim, NameClaim
+from p2pledger.client.api.names import LEI_KIND, PARTY_NAME_KIND, decode_name_row, fetch_rows
+from p2pledger.client.api.prefixes import is_full_id
+from p2pledger.client.api.shared_reads import SharedReads
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.tables import Asset, Table
+from p2pledger.engine.rpc.connection import TimedOut
+from p2pledger.engine.rpc.recent_finality import first_checkpoint, verify_recent_header
+from p2pledger.primitives.backoff import Backoff
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.market.lookalikes import name_keys
+from p2pledger.primitives.names import asset_text, genesis_account_id
+from p2pledger.primitives.notation.values import Names
+
+_Place: TypeAlias = tuple[int, bytes]
+"""A row's table and key."""
+PROOF_TIMEOUT_S: Final = 20.0
+"""How long a node may take to prove the rows of one query."""
+_BACKOFF_S: Final = Backoff(0.01, 0.5)
+_CODES_TO_RETRY: Final = ("not_ready", "node_behind", "no_turns", "busy", "not_entitled")
+"""A guest gets the last for a row that is too new to be in the certified state."""
+_ROWS_PER_QUERY: Final = 64
+_ROWS_PER_OLD_QUERY: Final = 16
+_FIRST_LARGE_WIRE_VERSION: Final = 4
+_HINT: Final = "Nothing was signed. Connect again, or name a node that you trust with --node or node="
+
+
+async def prove_claims(client: SharedReads, claims: Claims, wanted: Collection[Claim]) -> None:
+    """Prove and accept these claims. Raises InvalidInput ``unproved``, TimedOut, or PeerFault for an invalid proof."""
+    places: dict[Claim, _Place] = {x: (Table.ASSETS, x.asset) for x in wanted if isinstance(x, DecimalsClaim)}
+    founders = Names({member.name: member.account for member in client.genesis.members})
+    names = []
+    for claim in wanted:
+        if isinstance(claim, NameClaim):
+            if _follows_from_text(claim, founders):
+                claims.accept(claim)
+            else:
+                names.append(claim)
+    pending = [*places.items(), *await _find_name_rows(client, names)]
+    while pending:
+        count = _ROWS_PER_QUERY if client.node.wire_version >= _FIRST_LARGE_WIRE_VERSION else _ROWS_PER_OLD_QUERY
+        await _prove_rows(client, claims, pending[:count])
+        del pending[:count]
+
+
+def _follows_from_text(claim: NameClaim, founders: Names) -> bool:
+    """Return whether the text is a founder's name, an account's digits, or a member's first name."""
+    name = claim.text.strip()
+    return founders.find_account(claim.text) == claim.account or (
+        name.isprintable() and not _is_reserved(name) and genesis_account_id(name) == claim.account
+    )
+
+
+def _is_reserved(name: str) -> bool:
+    """Return whether a party has this name only as long as no account or node has it, which a node could conceal."""
+    return is_full_id(name) or name.startswith("node ")
+
+
+async def _find_name_rows(client: SharedReads, names: Sequence[NameClaim]) -> list[tuple[Claim, _Place]]:
+    """Return the row that will prove each claim, by the node's newest state. Raises InvalidInput if there is none."""
+    keys = {x: (*name_keys(PARTY_NAME_KIND, x.text), *name_keys(LEI_KIND, x.text)) for x in names}
+    rows = await fetch_rows(client, int(Table.LOOKALIKES), [key for each in keys.values() for key in each])
+    found: list[tuple[Claim, _Place]] = []
+    for claim in names:
+        key = next((key for key in keys[claim] if key in rows and _confirms(rows[key], claim)), None)
+        if key is None:
+            raise _unproved_error(client, claim)
+        found.append((claim, (Table.LOOKALIKES, key)))
+    return found
+
+
+def _confirms(row: bytes, claim: Claim) -> bool:
+    if isinstance(claim, DecimalsClaim):
+        return Asset.decode(row).decimals == claim.decimals
+    name, owner = decode_name_row(row)
+    return not _is_reserved(claim.text.strip()) and Names({name: owner}).find_account(claim.text) == claim.account
+
+
+async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tuple[Claim, _Place]]) -> None:
+    pause_s, why = _BACKOFF_S.first, "it gave no answer"
+    with trio.move_on_after(PROOF_TIMEOUT_S):
+        while True:
+            try:
+                rows = await _fetch_certified_rows(client, claims, [place for _, place in wanted])
+            except P2PLedgerError as error:
+                if error.code not in _CODES_TO_RETRY:
+                    raise
+                why = error.what
+            else:
+                missing = []
+                for (claim, place), row in zip(wanted, rows, strict=True):
+                    if row is not None and _confirms(row, claim):
+                        claims.accept(claim)
+                    elif row is not None and isinstance(claim, DecimalsClaim):  # Decimals never change.
+                        raise _unproved_error(client, claim)
+                    else:
+                        missing.append((claim, place))
+                if not missing:
+                    return
+                wanted, why = missing, "its certified state does not say so"
+            await trio.sleep(pause_s)
+            pause_s = _BACKOFF_S.after(pause_s)
+    what = f"node {client.node.name} did not prove within {PROOF_TIMEOUT_S:g} s that {_describe(wanted[0][0])}"
+    raise TimedOut(what, why=why, hint=_HINT)
+
+
+async def _fetch_certified_rows(client: SharedReads, claims: Claims, places: Sequence[_Place]) -> list[bytes | None]:
+    if claims.checkpoint is None:
+        claims.checkpoint = first_checkpoint(client.genesis, claims.known_headers())
+    answer = await client.proofs(places)
+    header, rows = Block.decode(answer.block).header, []
+    try:
+        claims.checkpoint = await verify_recent_header(client, claims.checkpoint, header, answer.finalisation)
+        for place, proof in zip(places, answer.proofs, strict=True):
+            table, key, row = proofs.verify(header.parent_state_root, proof)
+            if (table, key) != place:
+                raise PeerFault("the proof is for the wrong row", code="wrong_row")
+            rows.append(row)
+    except PeerFault as fault:
+        fault.where, fault.hint = f"a proof of node {client.node.name}", _HINT
+        raise
+    return rows
+
+
+def _describe(claim: Claim) -> str:
+    if isinstance(claim, DecimalsClaim):
+        return f"{asset_text(claim.asset)} has {claim.decimals} decimals"
+    return f"{claim.text!r} is the party with account {claim.account.hex()}"
+
+
+def _unproved_error(client: SharedReads, claim: Claim) -> InvalidInput:
+    why = "a node has reported false decimals"
+    if isinstance(claim, NameClaim):
+        why = "a node has reported a false account, the party was renamed, or the account is a node's"
+    what = f"node {client.node.name} cannot prove that {_describe(claim)}"
+    return InvalidInput(what, why=why, hint=_HINT, code="unproved")
