@@ -102,6 +102,7 @@ def gather(cycle: Cycle) -> None:
     """Phase: takes the market's instructions out of the queue. All are validated as of the start of the close."""
     books, until = cycle.books, cycle.row.until_ms.to_bytes(8, "big")
     judged = replace(cycle.block, time_ms=cycle.row.closing.time_ms)
+    settle = partial(_settle_during_close, cycle)
     if cycle.block.has(Gate.SHORT_GATHERING):
         cycle.budget = min(cycle.budget, GATHERING_PIECE)
     for key in [key for key, _ in islice(books.rows(Due, after=cycle.row.cursor), cycle.budget)]:
@@ -111,7 +112,7 @@ def gather(cycle: Cycle) -> None:
         if trade is not None and (closed := _closed_register(cycle, trade)):
             books.put(Due, key, None)
             postpone(books, DueItem.of(key), closed)
-        elif trade is not None and not close_out(books, cycle.block, cycle.market, trade):
+        elif trade is not None and not close_out(books, cycle.block, cycle.market, trade, settle):
             _admit(cycle, judged, trade)
         cycle.cost += 1 if trade is None else len(trade.legs)
         if cycle.is_spent:

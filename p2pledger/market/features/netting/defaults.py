@@ -10,6 +10,7 @@ Every open instruction has a scheduled task, so the close-out scans the task que
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import islice
@@ -96,8 +97,13 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | No
     return Trade(identifier, row, legs_of(books, identifier))
 
 
-def close_out(books: Books, block: BlockContext, market: MarketRow, trade: Trade) -> bool:
-    """Close out a trade if a defaulted member delivers in it, and return whether it was closed out."""
+def close_out(
+    books: Books, block: BlockContext, market: MarketRow, trade: Trade, settle: Callable[[Trade], None] | None = None
+) -> bool:
+    """Close out a trade if a defaulted member delivers in it, and return whether it was closed out.
+
+    A closing cycle gives its own way to ``settle`` a side at once, as for ``novate_within_caps``.
+    """
     failed = [leg.giver for leg in trade.principal if _is_in_default(books, market, leg.giver)]
     if not failed:
         return False
@@ -115,9 +121,9 @@ def close_out(books: Books, block: BlockContext, market: MarketRow, trade: Trade
     # A trade that was made later gives no claim: the member could hand its cover to a friend.
     if trade.row.entry.height <= default.declared.height:
         prices = Prices(books, market, default.declared.time_ms, block.rules_version)
-        if sides := novate_within_caps(books, block, market, trade, prices, failed):
+        if sides := novate_within_caps(books, block, market, trade, prices, failed, settle):
             for side in sides.values():
-                close_out(books, block, market, side)
+                close_out(books, block, market, side, settle)
             return True
         if debts_stay and account_facing(market, trade.legs) == debtor:
             if (cost := replacement_cost(books, prices, trade, debtor)) is None:

@@ -9,6 +9,7 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault
 from p2pledger.primitives.responses.netting import CycleNets
 from tests.market.credit_world import ALICE, BOB, SSE
 from tests.market.features.netting.house import (
@@ -70,6 +71,20 @@ def test_her_charge_does_not_take_the_money_of_her_purchase(budget, is_held):
     side = sell_to_bob(world, is_held, [*dvp("alice", "bob", 10, 1_000), leg("alice", "sse", CASH, 7)])
     purchase = buy_shares(world)
     run(world)
+    assert (is_settled(world, side), is_settled(world, purchase), world.free("sse", CASH)) == (True, True, 0)
+    world.do(Issue(CASH, ALICE, 10), "icbc")
+    run(world, world.now_ms + 60_000)
+    assert (world.free("alice", CASH), world.free("sse", CASH)) == (3, 7)
+
+
+@BUDGETS
+def test_her_charge_also_waits_if_the_close_finds_her_buyer_in_default(budget):
+    world = market(budget, carol={SHARE: 10})
+    side = sell_to_bob(world, legs=[*dvp("alice", "bob", 10, 1_000), leg("alice", "sse", CASH, 7)])
+    purchase = buy_shares(world)
+    world.do([DeclareDefault(BOB, NET), CloseCycle(NET, 1)], "dealer")
+    run(world)
+    audited(world)
     assert (is_settled(world, side), is_settled(world, purchase), world.free("sse", CASH)) == (True, True, 0)
     world.do(Issue(CASH, ALICE, 10), "icbc")
     run(world, world.now_ms + 60_000)
