@@ -1,20 +1,21 @@
 """A node that the client has not been told to trust cannot change a payee or an amount by a false answer."""
 
-import time
-from dataclasses import replace
-from types import SimpleNamespace
-
 import pytest
 
 from p2pledger import InvalidInput, P2PLedgerError, sync
 from p2pledger.client.api import claim_proofs
-from p2pledger.engine.ledger.tables import Party, Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network import queries as node_queries
 from p2pledger.engine.rpc.connection import TimedOut
-from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
-from p2pledger.market.serving import queries
-from p2pledger.primitives.market.lookalikes import skeleton_key
-from p2pledger.primitives.names import asset_id
+from tests.access.false_answers import (
+    balances,
+    count_proofs,
+    falsify,
+    misstate_decimals,
+    payers,
+    swap_names,
+    write_trade,
+)
 from tests.access.investors import CASH, NODE, SHARE, investor_network, office_of
 from tests.cli.conftest import p2pledger as p2pledger
 
@@ -26,85 +27,6 @@ def network(request, tmp_path_factory, p2pledger):
         made.imitator = made.register(made.bob.account.hex())
         made.office = office_of(made, "broker-1")
         yield made
-
-
-class FalseState:
-    """A state with some rows replaced. None hides a row."""
-
-    def __init__(self, state, rows):
-        self._state, self._rows = state, rows
-
-    def __getattr__(self, name):
-        return getattr(self._state, name)
-
-    def get(self, table, key):
-        return self._rows.get((table, key), self._state.get(table, key))
-
-    def scan(self, table, *arguments, **named):
-        lines = ((key, self.get(table, key)) for key, _ in self._state.scan(table, *arguments, **named))
-        return [(key, row) for key, row in lines if row is not None]
-
-
-def falsify(monkeypatch, rows):
-    """Make the node answer lookups from a state with these rows. Its proofs stay true, as it cannot forge them."""
-    about, view = queries._about, queries._view
-
-    def false_answer(state, query, reader):
-        false = SimpleNamespace(final_height=state.final_height, final_version=FalseState(state.final_version, rows))
-        return about(false if query.kind in ("rows", "assets", "party") else state, query, reader)
-
-    def false_view(state, fields, reader):
-        compute = view(state, fields, reader)
-        return lambda: replace(answer := compute(), statement=falsify_directory(answer.statement, rows))
-
-    monkeypatch.setattr(queries, "_about", false_answer)
-    monkeypatch.setattr(queries, "_view", false_view)
-
-
-def falsify_directory(values, rows):
-    """Give the parties in a response, whose lines begin with an account and its name, the names of these rows."""
-    if not isinstance(values, tuple):
-        return values
-    if len(values) == 6 and isinstance(values[0], bytes) and (row := rows.get((Table.PARTIES, values[0]))):
-        return values[0], Party.decode(row).name, *values[2:]
-    return tuple(falsify_directory(each, rows) for each in values)
-
-
-def name_row(name):
-    return Table.LOOKALIKES, skeleton_key(NameKind.PARTY, name)
-
-
-def swap_names(network):
-    """Return the rows in which the thief is called Bob."""
-    return {
-        name_row("Bob"): Lookalike(NameKind.PARTY, "Bob", network.thief.account).encode(),
-        (Table.PARTIES, network.thief.account): Party("Bob", ("investor",)).encode(),
-        (Table.PARTIES, network.bob.account): Party("Robert", ("investor",)).encode(),
-    }
-
-
-def misstate_decimals(monkeypatch, decimals):
-    def false_assets(*arguments):
-        answer = queries._assets(*arguments)
-        lines = [replace(x, decimals=decimals) if x.asset == asset_id(CASH) else x for x in answer.lines]
-        return replace(answer, lines=tuple(line for line in lines if line.decimals is not None))
-
-    monkeypatch.setitem(queries._OF_STATES, "assets", (2, false_assets))
-
-
-def balances(network):
-    return [network.admin.holdings(each.account.hex())[CASH] for each in (network.bob, network.thief)]
-
-
-def count_proofs(monkeypatch):
-    asked, (count, answer) = [], node_queries._HANDLERS["proofs"]
-    monkeypatch.setitem(node_queries._HANDLERS, "proofs", (count, lambda *given: asked.append(1) or answer(*given)))
-    return asked
-
-
-def payers(network):
-    """A guest, and a member without a node."""
-    return ("Ida", network.ida.directory), ("broker-1", network.office)
 
 
 def test_an_honest_node_proves_each_fact_once_and_only_for_signing(network, monkeypatch):
@@ -148,13 +70,6 @@ def test_nothing_is_signed_on_a_false_answer(network, monkeypatch, tmp_path, lie
             done = network.command("tx", "transfer", payer, "Bob", CASH, 1, *more, "-d", directory)
             assert (done.code != 0, "prove" in done.talk) == (True, True), done.talk
     assert (balances(network), list(tmp_path.iterdir())) == (before, [])
-
-
-def write_trade(network, file, seller):
-    day = time.strftime("%F", time.gmtime(network.admin.clock_ms() / 1_000))
-    columns = "reference,trade date,settlement date,buyer,seller,security,quantity,amount,currency"
-    file.write_text(f"{columns}\n{file.stem},{day},T+2,broker-1,{seller},{SHARE},1,2,{CASH}\n")
-    return file
 
 
 @pytest.mark.parametrize("lie", ["name", "decimals"])
