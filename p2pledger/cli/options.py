@@ -39,7 +39,7 @@ InstitutionOption = Annotated[
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="One JSON object on stdout.")]
 CsvOption = Annotated[bool, typer.Option("--csv", help="The whole list as CSV on stdout.")]
-NodeOption = Annotated[str, typer.Option("--node", help="The node to query; by default any running one.")]
+NodeOption = Annotated[str, typer.Option("--node", help="The only node to use and trust; by default any.")]
 DevSeedOption = Annotated[int | None, typer.Option("--seed", help="Derive DEV KEYS from this seed.")]
 GenesisHashOption = Annotated[
     str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")

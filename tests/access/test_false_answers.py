@@ -84,9 +84,9 @@ def test_an_import_sends_nothing_on_a_false_answer(network, monkeypatch, tmp_pat
 
 
 def test_an_account_cannot_be_hidden_in_favour_of_a_party_named_after_it(network, monkeypatch):
-    digits, imitator, before = network.bob.account.hex(), network.imitator, balances(network)
+    digits, before = network.bob.account.hex(), balances(network)
     falsify(monkeypatch, {(table, network.bob.account): None for table in (Table.ACCOUNTS, Table.PARTIES)})
-    with sync.connect(network.office) as ledger, pytest.raises(InvalidInput, match=imitator.account.hex()) as caught:
+    with sync.connect(network.office) as ledger, pytest.raises(InvalidInput, match="named like") as caught:
         ledger.transfer("broker-1", digits, CASH, 1)
     monkeypatch.undo()
     assert (caught.value.code, balances(network)) == ("unproved", before)

@@ -16,7 +16,7 @@ import trio
 
 from p2pledger.client.api.claims import Claim, Claims, DecimalsClaim, NameClaim
 from p2pledger.client.api.names import LEI_KIND, PARTY_NAME_KIND, decode_name_row, fetch_rows
-from p2pledger.client.api.prefixes import is_full_id
+from p2pledger.client.api.prefixes import is_reserved_spelling
 from p2pledger.client.api.shared_reads import SharedReads
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.tables import Asset, Table
@@ -39,7 +39,11 @@ _CODES_TO_RETRY: Final = ("not_ready", "node_behind", "no_turns", "busy", "not_e
 _ROWS_PER_QUERY: Final = 64
 _ROWS_PER_OLD_QUERY: Final = 16
 _FIRST_LARGE_WIRE_VERSION: Final = 4
-_HINT: Final = "Nothing was signed. Connect again, or name a node that you trust with --node or node="
+_TRUSTED_NODE: Final = "use --node or node= with a trusted node from your network file ('p2pledger docs trust')"
+_HINT: Final = f"Nothing was signed. Connect again, or {_TRUSTED_NODE}"
+_DIGITS_HINT: Final = (
+    f"Nothing was signed. Connect again with the account's 64 digits from its owner, or {_TRUSTED_NODE}"
+)
 
 
 async def prove_claims(client: SharedReads, claims: Claims, wanted: Collection[Claim]) -> None:
@@ -49,7 +53,7 @@ async def prove_claims(client: SharedReads, claims: Claims, wanted: Collection[C
     names = []
     for claim in wanted:
         if isinstance(claim, NameClaim):
-            if _follows_from_text(claim, founders):
+            if not claim.is_lei and _follows_from_text(claim, founders):
                 claims.accept(claim)
             else:
                 names.append(claim)
@@ -64,18 +68,13 @@ def _follows_from_text(claim: NameClaim, founders: Names) -> bool:
     """Return whether the text is a founder's name, an account's digits, or a member's first name."""
     name = claim.text.strip()
     return founders.find_account(claim.text) == claim.account or (
-        name.isprintable() and not _is_reserved(name) and genesis_account_id(name) == claim.account
+        name.isprintable() and not is_reserved_spelling(name) and genesis_account_id(name) == claim.account
     )
-
-
-def _is_reserved(name: str) -> bool:
-    """Return whether a party has this name only as long as no account or node has it, which a node could conceal."""
-    return is_full_id(name) or name.startswith("node ")
 
 
 async def _find_name_rows(client: SharedReads, names: Sequence[NameClaim]) -> list[tuple[Claim, _Place]]:
     """Return the row that will prove each claim, by the node's newest state. Raises InvalidInput if there is none."""
-    keys = {x: (*name_keys(PARTY_NAME_KIND, x.text), *name_keys(LEI_KIND, x.text)) for x in names}
+    keys = {x: name_keys(LEI_KIND if x.is_lei else PARTY_NAME_KIND, x.text) for x in names}
     rows = await fetch_rows(client, int(Table.LOOKALIKES), [key for each in keys.values() for key in each])
     found: list[tuple[Claim, _Place]] = []
     for claim in names:
@@ -89,12 +88,14 @@ async def _find_name_rows(client: SharedReads, names: Sequence[NameClaim]) -> li
 def _confirms(row: bytes, claim: Claim) -> bool:
     if isinstance(claim, DecimalsClaim):
         return Asset.decode(row).decimals == claim.decimals
+    if is_reserved_spelling(claim.text):  # The node may have hidden the account or the node that it really means.
+        return False
     name, owner = decode_name_row(row)
-    return not _is_reserved(claim.text.strip()) and Names({name: owner}).find_account(claim.text) == claim.account
+    return Names({name: owner}).find_account(claim.text) == claim.account
 
 
 async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tuple[Claim, _Place]]) -> None:
-    pause_s, why = _BACKOFF_S.first, "it gave no answer"
+    pause_s, why, is_absent = _BACKOFF_S.first, "it gave no answer", False
     with trio.move_on_after(PROOF_TIMEOUT_S):
         while True:
             try:
@@ -102,7 +103,7 @@ async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tupl
             except P2PLedgerError as error:
                 if error.code not in _CODES_TO_RETRY:
                     raise
-                why = error.what
+                why, is_absent = error.what, error.code == "not_entitled"
             else:
                 missing = []
                 for (claim, place), row in zip(wanted, rows, strict=True):
@@ -114,10 +115,12 @@ async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tupl
                         missing.append((claim, place))
                 if not missing:
                     return
-                wanted, why = missing, "its certified state does not say so"
+                wanted, is_absent = missing, True
             await trio.sleep(pause_s)
             pause_s = _BACKOFF_S.after(pause_s)
-    what = f"node {client.node.name} did not prove within {PROOF_TIMEOUT_S:g} s that {_describe(wanted[0][0])}"
+    if is_absent:
+        raise _unproved_error(client, wanted[0][0])
+    what = f"node {client.node.name} did not prove {_describe(wanted[0][0])} within {PROOF_TIMEOUT_S:g} s"
     raise TimedOut(what, why=why, hint=_HINT)
 
 
@@ -140,14 +143,17 @@ async def _fetch_certified_rows(client: SharedReads, claims: Claims, places: Seq
 
 
 def _describe(claim: Claim) -> str:
+    """Name a claim's subject without the node's answer, which a reader might copy into the next attempt."""
     if isinstance(claim, DecimalsClaim):
-        return f"{asset_text(claim.asset)} has {claim.decimals} decimals"
-    return f"{claim.text!r} is the party with account {claim.account.hex()}"
+        return f"the decimals of {asset_text(claim.asset)}"
+    return f"the account of {claim.text!r}"
 
 
 def _unproved_error(client: SharedReads, claim: Claim) -> InvalidInput:
-    why = "a node has reported false decimals"
-    if isinstance(claim, NameClaim):
-        why = "a node has reported a false account, the party was renamed, or the account is a node's"
-    what = f"node {client.node.name} cannot prove that {_describe(claim)}"
-    return InvalidInput(what, why=why, hint=_HINT, code="unproved")
+    why, hint = "a node has reported a false value", _HINT
+    if isinstance(claim, NameClaim) and is_reserved_spelling(claim.text):
+        why = "there is no proof for a node's account, or for a party that is named like a node or an account"
+        hint = _DIGITS_HINT
+    elif isinstance(claim, NameClaim):
+        why = "a node has answered falsely, the party was renamed, or only a node has this name"
+    return InvalidInput(f"node {client.node.name} cannot prove {_describe(claim)}", why=why, hint=hint, code="unproved")

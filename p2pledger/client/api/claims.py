@@ -32,7 +32,8 @@ _MAX_PROVED: Final = 262_144
 class NameClaim(NamedTuple):
     account: bytes
     text: str
-    """A party's name or LEI, as the user wrote it."""
+    """A party's name as the user wrote it, or its LEI."""
+    is_lei: bool = False
 
 
 class DecimalsClaim(NamedTuple):
@@ -64,6 +65,7 @@ class Claims:
         self.needs_proofs = False
         self._open: dict[bytes, frozenset[Claim]] = {}
         self._proved: set[Claim] = set()
+        self._required_assets: set[bytes] = set()
 
     def add_session(self, node_key: bytes) -> None:
         """Note a session, before its first answer is read."""
@@ -73,6 +75,15 @@ class Claims:
     def add_name(self, text: str, account: bytes) -> None:
         if self.needs_proofs and self._founders.get(text) != account and text.lower() != account.hex():
             self._add(NameClaim(account, text))
+
+    def add_lei(self, lei: str, account: bytes) -> None:
+        if self.needs_proofs:
+            self._add(NameClaim(account, lei, is_lei=True))
+
+    def require_decimals(self, asset: bytes) -> None:
+        """Have an asset's decimals proved before the next transaction, whose amount may not be next to its asset."""
+        if asset in self._open:
+            self._required_assets.add(asset)
 
     def add_decimals(self, asset: bytes, decimals: int) -> None:
         if self.needs_proofs:
@@ -91,11 +102,13 @@ class Claims:
         key = claim[0][:_KEY_BYTES]
         if others := self._open.pop(key, frozenset()) - {claim}:
             self._open[key] = others
+        else:
+            self._required_assets.discard(key)
 
     def about(self, values: Iterable[object]) -> set[Claim]:
         """Return the open claims about the accounts and assets in nested tuples, such as operations' ``values()``."""
         found: set[Claim] = set()
-        remaining = list(values) if self._open else []
+        remaining = [*values, *self._required_assets] if self._open else []
         while remaining:
             value = remaining.pop()
             if isinstance(value, tuple | list):

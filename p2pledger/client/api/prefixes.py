@@ -24,6 +24,11 @@ def is_full_id(text: str) -> bool:
     return _FULL_ID_PATTERN.fullmatch(text) is not None
 
 
+def is_reserved_spelling(text: str) -> bool:
+    """Return whether a text has the form of an account's digits or of ``node NAME``, which precede parties' names."""
+    return is_full_id(text.strip()) or text.strip().startswith("node ")
+
+
 def ambiguous_prefix_error(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
     """Return the error for an ambiguous text. It shows each candidate with enough digits to tell them apart."""
     length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)

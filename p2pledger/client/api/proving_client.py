@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from math import inf
 from typing import TYPE_CHECKING, TypeVar
 
 import trio
@@ -41,7 +40,7 @@ class ProvingClient(SharedReads):
 
     def _with_claims(self, names: _NamesT) -> _NamesT:
         """Return a resolver that records its results as claims. Use it for all names that were read from a node."""
-        return replace(names, on_account=self._claims.add_name)
+        return replace(names, claims=self._claims)
 
     async def assets(self, *, after: bytes = b"", limit: int = 1_000) -> AssetsAnswer:
         """Return a page of assets, ordered by identifier. ``after`` is the previous page's last asset."""
@@ -50,13 +49,16 @@ class ProvingClient(SharedReads):
             self._claims.add_decimals(line.asset, line.decimals)
         return answer
 
-    async def _prove_operations(self, operations: Iterable[Operation]) -> None:
+    async def _prove_operations(self, operations: Iterable[Operation], timeout_s: float = 60.0) -> None:
         """Prove the claims about the accounts and assets in these operations. Call it before signing them."""
         if self._claims.needs_proofs:
-            await self._prove_identifiers([operation.values() for operation in operations])
+            await self._prove_identifiers([operation.values() for operation in operations], timeout_s)
 
-    async def _prove_identifiers(self, values: Iterable[object]) -> None:
-        """Prove the claims about the accounts and assets among these values. Raises as ``prove_claims`` does."""
+    async def _prove_identifiers(self, values: Iterable[object], timeout_s: float = 60.0) -> None:
+        """Prove the claims about the accounts and assets among these values. Raises as ``prove_claims`` does.
+
+        ``timeout_s`` limits the wait for a lost node, and for all proofs together.
+        """
         claims, values = self._claims, list(values)
         if not claims.about(values):
             return
@@ -67,4 +69,4 @@ class ProvingClient(SharedReads):
                 with IgnoreStaleness():
                     await prove_claims(self, claims, claims.about(values))
 
-        await read_with_retry([self], prove, inf)
+        await read_with_retry([self], prove, timeout_s)

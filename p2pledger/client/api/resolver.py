@@ -168,7 +168,7 @@ class Resolver:
             imitated=cache.imitated,
             cache=cache,
             present=present,
-            on_account=self._client._claims.add_name,
+            claims=self._client._claims,
         )
 
     def predict_key_queries(self, texts: Iterable[str]) -> list[ReadRequest]:

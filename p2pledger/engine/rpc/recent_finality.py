@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from operator import attrgetter
+from typing import Final
 
 from p2pledger.engine.ledger.finality import decode_validators, initial_header
 from p2pledger.engine.ledger.tables import Table
@@ -27,6 +28,10 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
+
+_MAX_EPOCH: Final = 2**62
+_MAX_SETS: Final = 16_384
+"""More changes of validators than one a day for forty years."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +58,8 @@ async def verify_recent_header(
     """
     if header == start.header:
         return start
+    if header.epoch > _MAX_EPOCH:
+        raise PeerFault(f"the header of height {header.height} has an impossible epoch", code="wrong_epoch")
     has_same_set = start.validators is not None and start.validators.hash == header.validators_hash
     changes = [] if has_same_set else await _fetch_unverified_sets(client)
     current = start.validators or _validators_named_by(start.header, changes)
@@ -78,6 +85,8 @@ async def _fetch_unverified_sets(client: NodeQueries) -> list[Validators]:
     after = b""
     while lines := (await client.rows(Table.VALIDATORS, after=after, limit=64)).lines:
         sets += [decode_validators(row, int.from_bytes(key)) for key, row in lines]
+        if lines[-1][0] <= after or len(sets) > _MAX_SETS:
+            raise PeerFault("the node's list of validators does not end", code="malformed")
         after = lines[-1][0]
     return sets
 

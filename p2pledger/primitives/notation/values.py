@@ -6,7 +6,7 @@ import dataclasses
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.transactions import CORE_OPERATIONS, all_operations, operation_with_code
@@ -126,6 +126,14 @@ class NamedBook:
     quoted_per: int
 
 
+class ClaimRecorder(Protocol):
+    """Records the answers of a node that a transaction may depend on (``client/api/claims.py``)."""
+
+    def add_name(self, text: str, account: bytes) -> None: ...
+    def add_lei(self, lei: str, account: bytes) -> None: ...
+    def require_decimals(self, asset: bytes) -> None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class Names:
     """Resolves the names of parties, nodes and keys in both directions, and knows the decimals of assets.
@@ -166,10 +174,8 @@ class Names:
     """The labels of the accounts and securities that have been looked up (``api/labels.py``)."""
     formats_labels: bool = dataclasses.field(default=False, kw_only=True)
     """Whether formatted fields show labels, which people read and the parser does not."""
-    on_account: Callable[[str, bytes], None] | None = dataclasses.field(
-        default=None, kw_only=True, repr=False, compare=False
-    )
-    """A callback that receives each text that ``find_account`` resolves without ``prefixes``, and its account."""
+    claims: ClaimRecorder | None = dataclasses.field(default=None, kw_only=True, repr=False, compare=False)
+    """If the names come from a node, this receives each text that ``find_account`` resolves without ``prefixes``."""
 
     def account_label(self, account: bytes) -> str:
         """Return an account's name for people, such as ``Alder/Carla``; empty if only its identifier is known."""
@@ -226,8 +232,8 @@ class Names:
                 name, "accounts", {*begun, self.accounts.get(match_known_name(name, self.accounts), begun[0])}
             )
         account = self._find_spelled_account(text)
-        if account is not None and self.on_account is not None:
-            self.on_account(text, account)
+        if account is not None and self.claims is not None:
+            self.claims.add_name(text, account)
         return account
 
     def _find_spelled_account(self, text: str) -> bytes | None:

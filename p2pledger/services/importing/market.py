@@ -16,6 +16,7 @@ from p2pledger.client.api.ledger import fetch_all_names
 from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.party_cache import PartyCache, fetch_names, fetch_parties
+from p2pledger.client.api.prefixes import is_reserved_spelling
 from p2pledger.client.api.sub_accounts import find_sub_accounts
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
@@ -232,15 +233,21 @@ class Market:
         )
 
     def find_party(self, name: str) -> bytes | None:
-        return self._accounts.get(match_known_name(name, self._accounts))
+        return self._resolve(name if is_reserved_spelling(name) else match_known_name(name, self._accounts))
+
+    def _resolve(self, name: str) -> bytes | None:
+        """Return the account of an exact name, and record the node's claim unless the files have added that name."""
+        account, claims = self._accounts.get(name), self.client._claims
+        if claims.needs_proofs and account is not None and self._names.accounts.get(name) == account:
+            claims.add_name(name, account)
+        return account
 
     def known_account(self, name: str) -> bytes:
-        return self._accounts.get(name) or self.find_party(name) or b""
+        return self._resolve(name) or self.find_party(name) or b""
 
     async def account(self, column: str, name: str) -> bytes:
         """Return the account of a party's name, of ``BROKER/CUSTOMER``, or of 64 hexadecimal digits."""
-        if name in self._accounts:
-            known = self._accounts[name]
+        if known := self._resolve(name):
             return known if known in self._signing else await self.read_policy(known)
         if name in self.bad_names:
             raise BadCell(column, "")
@@ -505,7 +512,8 @@ def units(column: str, number: str, asset: AssetLine) -> int:
 
 
 def _unshadowed_accounts(names: Names) -> dict[str, bytes]:
-    """Return the parties by name, except those named after another account. Resolving them records their claims."""
+    """Return the parties by name, except those named after another account."""
+    names = replace(names, claims=None)
     return {name: account for name, account in names.accounts.items() if names.find_account(name) == account}
 
 

@@ -158,7 +158,7 @@ async def onboard(
     ``register`` maps the LEIs of new parties to their public keys; for an empty one a key is made in the directory.
     A party whose key is elsewhere gets a draft to sign, and its claims in the first run after that.
     """
-    remote, register = RemoteNetwork(directory), register or {}
+    remote, register = RemoteNetwork(directory, node=node), register or {}
     if bad := [lei for lei in register if not is_valid_lei(lei)]:
         raise InvalidInput(
             f"{bad[0]} is not a valid LEI", hint="Check its 20 characters for a typing error", code="bad_lei"
@@ -201,7 +201,10 @@ async def _parties(remote: RemoteNetwork, by: str, node: str) -> tuple[bytes, di
         await market.load()
     if (issuer := market.find_party(by)) is None:
         raise InvalidInput(f"there is no party {by!r}", code="unknown_account")
-    return issuer, {line.lei: (line.name, account) for account, line in market.parties.items() if line.lei}
+    parties = {line.lei: (line.name, account) for account, line in market.parties.items() if line.lei}
+    for lei, (_, account) in parties.items():
+        client._claims.add_lei(lei, account)
+    return issuer, parties
 
 
 async def _require_key(client: Client, lei: str, key: str, name: str, account: bytes) -> None:

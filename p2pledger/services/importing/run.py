@@ -97,7 +97,7 @@ async def import_market(
     salts = frozenset(reference_salt(plain_reference(each)) for each in separate)
     options = Options(format.references, correct, reverse, format.own_side, salts)
     async with exclusive(Path(directory), progress):
-        remote = RemoteNetwork(Path(directory))
+        remote = RemoteNetwork(Path(directory), node=node)
         with Staging() as staging:
 
             def reading(stage: str, done: int, total: int) -> None:

@@ -165,6 +165,8 @@ class Sender:
         async with background_tasks() as nursery:
             for page in pages:
                 ready = [sendable for job in page if (sendable := await self._sendable(job))]
+                operations = (operation for job in ready for operation in job.operations)
+                await self._market.client._prove_operations(operations, self._timeout_s)
                 signed = await trio.to_thread.run_sync(self._sign, ready)
                 await wait_until_below(_PAGES_IN_FLIGHT if are_independent else 1)
                 deliveries.append(_Delivery())
@@ -247,7 +249,6 @@ class Sender:
         return [(job, OutboxEntry(*each)) for job, each in zip(jobs, signed, strict=True)]
 
     async def _deliver(self, signed: Sequence[tuple[Job, OutboxEntry]], done: Callable[[Job, Outcome], object]) -> None:
-        await self._market.client._prove_operations(operation for job, _ in signed for operation in job.operations)
         for attempts_left in reversed(range(_ATTEMPTS)):
             if self.is_dry_run or not signed:
                 steps = [Step(job.row.id, job.operations, job.needs + job.signers, x.signed) for job, x in signed]

@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
 
+from p2pledger.client.api.prefixes import is_reserved_spelling
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.decimals import EXACT, QUOTIENT
 from p2pledger.primitives.market.instructions import Leg
+from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.names import asset_text, match_known_name
 from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import Names
@@ -41,23 +43,32 @@ class Identifiers:
         """
         known, table = self.names.accounts, self.settings.accounts
         issuer, lei = next((rest for name, *rest in aliases if name == text), ("", ""))
-        name = match_known_name(table.get(f"{issuer}/{text}") or table.get(text, text), known)
+        name = self._known_spelling(table.get(f"{issuer}/{text}") or table.get(text, text))
         if name not in known and name == text:
-            name = match_known_name(
-                translated(table, text) or translated({each: each for each in known}, text) or text, known
-            )
+            similar = None if is_reserved_spelling(text) else translated({each: each for each in known}, text)
+            name = self._known_spelling(translated(table, text) or similar or text)
         if account := self.names.find_account(name):
+            if name == text and is_valid_lei(text):
+                if account not in self.leis.get(text, (account,)):
+                    raise Rejected(f"{text} is one party's name and another's LEI", code=code)
+                self._record_lei(text, account)
             if account not in self.leis.get(lei, (account,)) and any(account in each for each in self.leis.values()):
                 raise Rejected(f"{text} and the LEI {lei} beside it are different parties", code=code)
             return account
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
-            if self.names.on_account is not None:
-                self.names.on_account(lei or text, parties[0])
+            self._record_lei(lei or text, parties[0])
             return parties[0]
         hint = suggest_closest(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"
         if "/" in name:
             hint = f"Give a sub-account's identifier under [accounts] in {SETTINGS_FILE}"
         raise Rejected(f"there is no party or account {name!r}", hint=hint, code=code)
+
+    def _known_spelling(self, name: str) -> str:
+        return name if is_reserved_spelling(name) else match_known_name(name, self.names.accounts)
+
+    def _record_lei(self, lei: str, account: bytes) -> None:
+        if self.names.claims is not None:
+            self.names.claims.add_lei(lei, account)
 
     def legs(self, request: Request, own: bytes, other: bytes) -> tuple[Leg, ...]:
         """Return the delivery, and the payment if there is one."""

@@ -102,7 +102,7 @@ async def import_package(
     await trio.to_thread.run_sync(read_package, Path(path))  # An unreadable package needs no network.
     choices = _Choices(company, register, parties or {}, isins or {}, money, same_parties, ignored_fields, node)
     async with exclusive(Path(directory), progress):
-        remote = RemoteNetwork(Path(directory))
+        remote = RemoteNetwork(Path(directory), node=node)
         try:
             async with remote.connect(node=node) as client:
 

@@ -56,7 +56,7 @@ async def apply_venues(
     file = read_venue_file(Path(path))
     entries = {entry.name: entry for entry in map(file.venue, venues)} or file.venues
     async with exclusive(Path(directory), lambda *_: None):
-        remote = RemoteNetwork(Path(directory))
+        remote = RemoteNetwork(Path(directory), node=node)
         try:
             async with remote.connect(node=node) as client:
                 market = PartialMarket(remote, client)
