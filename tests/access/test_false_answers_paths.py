@@ -8,15 +8,16 @@ import trio
 
 from p2pledger import Cluster, InvalidInput, P2PLedgerError, connect, sync
 from p2pledger.client.api import claim_proofs
-from p2pledger.engine.ledger.tables import ValidatorsRow, validators_key
+from p2pledger.engine.ledger.tables import Party as PartyRow
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.rpc.recent_finality import first_checkpoint, verify_recent_header
 from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import account_of_key, asset_id
+from p2pledger.services.importing import market, sending
 from p2pledger.services.importing import run as importing
-from p2pledger.services.importing import sending
 from p2pledger.services.importing.onboarding import onboard
 from p2pledger.services.importing.run import import_market
 from p2pledger.services.iso20022.settings import SETTINGS_FILE
@@ -91,11 +92,11 @@ def test_an_lei_is_not_proved_by_a_party_that_has_it_as_its_name(network, monkey
     assert line.code != 0 or counterparty_of(network, line) != thief.account
 
 
-def test_a_message_refuses_an_lei_that_is_another_party_s_name(network, tmp_path):
-    lei = "5493001KJTIIGC8Y1R12"
-    network.register("Erik", lei=lei)
-    network.register(lei)
-    line = send_message(network, tmp_path / "both.xml", lei)
+@pytest.mark.parametrize(("lei", "spell"), [("5493001KJTIIGC8Y1R12", str), ("5493001KJTIIGC8Y0176", str.lower)])
+def test_a_message_refuses_an_lei_that_is_another_party_s_name(network, tmp_path, lei, spell):
+    network.register(f"Owner of {lei}", lei=lei)
+    network.register(spell(lei))
+    line = send_message(network, tmp_path / f"{lei[-4:]}.xml", lei)
     assert (line.code, "one party's name and another's LEI" in line.talk + line.data) == (1, True)
 
 
@@ -123,17 +124,17 @@ def test_a_program_call_proves_the_asset_of_a_unit(network, monkeypatch, tmp_pat
 async def test_an_rscoin_payment_needs_true_decimals(p2pledger, tmp_path, monkeypatch):
     cluster = Cluster(1, seed=7, processes=False, members=[CENTRAL_BANK], directory=tmp_path / "net")
     async with cluster, trio.open_nursery() as nursery:
-        await (market := Market()).start(cluster, nursery, tmp_path)
-        await market.bank.open([address_text(each) for each in market.addresses[:4]])
-        await market.payer.issue("100")
-        await market.bank.close()
+        await (scheme := Market()).start(cluster, nursery, tmp_path)
+        await scheme.bank.open([address_text(each) for each in scheme.addresses[:4]])
+        await scheme.payer.issue("100")
+        await scheme.bank.close()
         office = await trio.to_thread.run_sync(join_without_node, p2pledger, cluster, A, tmp_path / A)
         misstate_decimals(monkeypatch, 4, MONEY)
         async with connect(office) as ledger:
             wallet = Wallet(await Party.of(ledger, A, MONEY, cluster.consortium.keypair(A)), tmp_path)
             with suppress(InvalidInput):
-                await market.payee.receive((await wallet.pay(B, "1")).receipt)
-        held = await market.held()
+                await scheme.payee.receive((await wallet.pay(B, "1")).receipt)
+        held = await scheme.held()
         nursery.cancel_scope.cancel()
     assert held == [100, 0]
 
@@ -165,6 +166,24 @@ def test_an_import_signs_nothing_before_the_proof(network, monkeypatch, tmp_path
     file = write_trade(network, tmp_path / "early.csv", "Bob")
     done = network.command("import", file, "--party", "broker-1", "-d", network.office)
     assert ("prove" in done.talk, len(signed)) == (True, 0)
+
+
+def test_an_import_proves_a_name_that_two_lookups_answer_differently(network, monkeypatch, tmp_path):
+    victim, founder, rows = network.register("Victim"), network.cluster.consortium.account("broker-2"), {}
+    digits, fetch_names = victim.account.hex(), market.fetch_names
+    thief, lies = network.register(digits), [{(Table.PARTIES, founder): PartyRow(digits, ("broker",)).encode()}]
+
+    async def fetch_with_next_lie(*arguments):
+        rows.clear()
+        rows.update(lies.pop() if lies else {(each, victim.account): None for each in (Table.ACCOUNTS, Table.PARTIES)})
+        return await fetch_names(*arguments)
+
+    file = write_trade(network, tmp_path / "twice.csv", digits)
+    with monkeypatch.context() as lying:
+        falsify(lying, rows)
+        lying.setattr(market, "fetch_names", fetch_with_next_lie)
+        done = network.command("import", file, "--party", "broker-1", "-d", network.office)
+    assert ("cannot prove" in done.talk, drafts_for(network, victim, thief)) == (True, [0, 0])
 
 
 @pytest.fixture(scope="module")

@@ -150,10 +150,12 @@ def _describe(claim: Claim) -> str:
 
 
 def _unproved_error(client: SharedReads, claim: Claim) -> InvalidInput:
-    why, hint = "a node has reported a false value", _HINT
+    why, hint = "a node has answered falsely, or the asset is not in a certified block yet", _HINT
     if isinstance(claim, NameClaim) and is_reserved_spelling(claim.text):
         why = "there is no proof for a node's account, or for a party that is named like a node or an account"
         hint = _DIGITS_HINT
+    elif isinstance(claim, NameClaim) and claim.is_lei:
+        why = "a node has answered falsely, or the party does not have this LEI in a certified block"
     elif isinstance(claim, NameClaim):
-        why = "a node has answered falsely, the party was renamed, or only a node has this name"
+        why = "a node has answered falsely, the party is new or was renamed, or only a node has this name"
     return InvalidInput(f"node {client.node.name} cannot prove {_describe(claim)}", why=why, hint=hint, code="unproved")

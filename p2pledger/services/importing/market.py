@@ -80,6 +80,8 @@ class Market:
         self.reads_all = True
         self._names = Names()
         self._accounts: dict[str, bytes] = {}
+        self._added_names: set[str] = set()
+        """The names in ``_accounts`` that do not come from the node's list of parties."""
         self.keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
         self._signing: dict[bytes, tuple[Keypair, ...]] = {}
         self._owners: dict[bytes, Owner] = {}
@@ -168,6 +170,7 @@ class Market:
     def add_party(self, line: DirectoryLine, keypair: Keypair | None) -> None:
         """Make a new party known to the rows that follow."""
         self.parties[line.account], self._accounts[line.name] = line, line.account
+        self._added_names.add(line.name)
         self._signing[line.account] = (keypair,) if keypair else ()
         self.absent.add(line.account)
 
@@ -187,7 +190,9 @@ class Market:
 
     def add_sub_account(self, broker: bytes, opening: OpenSubAccount) -> None:
         """Make a new sub-account known to the rows that follow, as ``BROKER/CUSTOMER``."""
-        self._accounts[f"{self.name(broker)}/{self.name(opening.customer)}"] = opening.id
+        name = f"{self.name(broker)}/{self.name(opening.customer)}"
+        self._accounts[name] = opening.id
+        self._added_names.add(name)
         self._owners[opening.id] = Owner(broker, broker, Tier.INVESTOR, AccountKind.SEGREGATED, opening.account)
         self._signing[opening.id] = self.keys_of(broker)
         self.absent.add(opening.id)
@@ -238,7 +243,7 @@ class Market:
     def _resolve(self, name: str) -> bytes | None:
         """Return the account of an exact name, and record the node's claim unless the files have added that name."""
         account, claims = self._accounts.get(name), self.client._claims
-        if claims.needs_proofs and account is not None and self._names.accounts.get(name) == account:
+        if claims.needs_proofs and account is not None and name not in self._added_names:
             claims.add_name(name, account)
         return account
 
@@ -254,6 +259,7 @@ class Market:
         if name not in self._suggestions and (account := await self._find_account(name)):
             with suppress(RequestFailed):
                 self._accounts[name] = await self.read_policy(account)
+                self._added_names.add(name)  # ``_find_account`` has recorded its claim, if it has one.
                 return account
         self.on_unknown("party", name)
         if len(pair := [part.strip() for part in name.split("/")]) == 2:

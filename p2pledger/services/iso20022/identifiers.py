@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
+from typing import Final
 
 from p2pledger.client.api.prefixes import is_reserved_spelling
 from p2pledger.primitives.codec import U64_MAX
@@ -19,6 +20,8 @@ from p2pledger.services.face_values import SET_FACE_VALUE_HINT, face_value_of
 from p2pledger.services.iso20022.incoming import Cancellation, Rejected, Request
 from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, normalised, translated
 from p2pledger.services.trade_amounts import Amount, TradeAmounts, UnknownFaceValue
+
+_ACCOUNTS_HINT: Final = f"Add it to [accounts] in {SETTINGS_FILE}"
 
 
 def spellings_of(settings: Settings, text: str, aliases: Sequence[tuple[str, str, str]] = ()) -> set[str]:
@@ -48,9 +51,10 @@ class Identifiers:
             similar = None if is_reserved_spelling(text) else translated({each: each for each in known}, text)
             name = self._known_spelling(translated(table, text) or similar or text)
         if account := self.names.find_account(name):
-            if name == text and is_valid_lei(text):
+            is_configured = f"{issuer}/{text}" in table or translated(table, text)
+            if is_valid_lei(text) and not is_configured:
                 if account not in self.leis.get(text, (account,)):
-                    raise Rejected(f"{text} is one party's name and another's LEI", code=code)
+                    raise Rejected(f"{text} is one party's name and another's LEI", hint=_ACCOUNTS_HINT, code=code)
                 self._record_lei(text, account)
             if account not in self.leis.get(lei, (account,)) and any(account in each for each in self.leis.values()):
                 raise Rejected(f"{text} and the LEI {lei} beside it are different parties", code=code)
@@ -58,7 +62,7 @@ class Identifiers:
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
             self._record_lei(lei or text, parties[0])
             return parties[0]
-        hint = suggest_closest(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"
+        hint = suggest_closest(name, [*known, *table]) or _ACCOUNTS_HINT
         if "/" in name:
             hint = f"Give a sub-account's identifier under [accounts] in {SETTINGS_FILE}"
         raise Rejected(f"there is no party or account {name!r}", hint=hint, code=code)
