@@ -16,6 +16,7 @@ from p2pledger.market.conditions.custody import beneficiaries_of
 from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.overview.views import view
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.responses.ballots import Ballots
 from p2pledger.primitives.responses.views import unpack
 from tests.market.market_world import account
@@ -31,7 +32,7 @@ from tests.market.twins.business import (
     Trade,
 )
 from tests.market.twins.disturbances import Split
-from tests.market.twins.events import Ballot, Options, Reorganisation, RestrictedSale, is_odd
+from tests.market.twins.events import Ballot, Dividend, Options, Reorganisation, RestrictedSale, is_odd
 from tests.market.twins.market import (
     ASSETS,
     LAST_DAY,
@@ -42,6 +43,7 @@ from tests.market.twins.market import (
     SHORT,
     SIGNER,
     WIND_DOWN_DAY,
+    date,
     day_of,
 )
 
@@ -69,6 +71,10 @@ class Legitimate(Enum):
     LAPSED_RIGHTS = "A buyer does not pay for rights that a failing seller has not delivered by their deadline."
     EARLY_RELEASE = "A release never waits, so it can free a failing delivery before a record date that does."
     TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
+    UNDATED_SALE = (
+        "A known fault of the frozen rules before version 8: they do not record when a sale of restricted shares was "
+        "accepted. If it closes from an ex-date on, its buyer can lose the dividend, even after an upgrade."
+    )
 
 
 _NAMES = {asset: name for name, asset in ASSETS.items()}
@@ -212,6 +218,27 @@ def released_early(disturbance, deals, late):
     parties = {party for deal in deals if isinstance(deal, Delivery) for party in deal.parties}
     freezes = (deal for deal in deals if isinstance(deal, Freeze) and deal.holder in parties)
     return [each for each in freezes if disturbance.begins_at <= each.lifted_at <= disturbance.ends_at]
+
+
+def undated_sales(disturbed, upgrade_at):
+    """Return the restricted sales that were accepted before an ex-date and the upgrade, and lose the income for it.
+
+    Version 5 leaves the income to the holder of record. Later versions treat an undated sale as made at its closing.
+    """
+
+    def loses_income(sale, action):
+        accepted_ms, rules_version = disturbed.begun[sale]
+        accepted_day = date(day_of(accepted_ms))
+        closing_day = accepted_day + sale.investor_days
+        return (
+            not Gate.PRICES_KEEP_THEIR_DATE.applies(rules_version)
+            and accepted_day < action.first_ex_day <= closing_day
+            and (closing_day > action.record_day or closing_day >= date(day_of(upgrade_at)))
+        )
+
+    actions = [(deal.asset, sent[0]) for deal, sent in disturbed.sent.items() if isinstance(deal, Dividend)]
+    sales = (deal for deal in disturbed.sent if upgrade_at and isinstance(deal, RestrictedSale))
+    return [sale for sale in sales if any(asset == sale.asset and loses_income(sale, each) for asset, each in actions)]
 
 
 def _pooled(found, deliveries):

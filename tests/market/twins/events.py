@@ -249,6 +249,8 @@ class RestrictedSale(Deal):
     lots: int
     preempted_at: int | None = None
 
+    investor_days = 2
+
     def inputs(self):
         yield Input(self.at, self._offer)
         if self.preempted_at:
@@ -256,7 +258,7 @@ class RestrictedSale(Deal):
 
     def _offer(self, twin):
         asset, buyer = ASSETS[self.asset], account(self.buyer)
-        yield RestrictTransfers(ISSUER, asset, CASH, investor_refusal=True, investor_days=2)
+        yield RestrictTransfers(ISSUER, asset, CASH, investor_refusal=True, investor_days=self.investor_days)
         terms = twin.units(self.asset, self.lots), twin.price(self.asset, PRICE_FEN), when(twin.today + 5)
         yield (sale := OfferSale(account(self.seller), self.salt(), buyer, asset, *terms))
         yield AcceptSale(buyer, sale.id)

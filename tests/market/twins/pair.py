@@ -25,7 +25,15 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from tests.market.market_world import HOUR_MS
 from tests.market.twins.business import Crossing, Freeze, MarginedRepo, Supply, Trade
 from tests.market.twins.deal import WIND_DOWN, Deal
-from tests.market.twins.differences import Legitimate, compare, lapsed_rights, overtakes, released_early, unconcluded
+from tests.market.twins.differences import (
+    Legitimate,
+    compare,
+    lapsed_rights,
+    overtakes,
+    released_early,
+    unconcluded,
+    undated_sales,
+)
 from tests.market.twins.disturbances import Disturbance, Split, Stop
 from tests.market.twins.events import DragAlong, Event, Options, RestrictedSale
 from tests.market.twins.market import LAST_DAY, SECURITIES, SHORT, WIND_DOWN_DAY, date, day_of, time_text, when
@@ -142,6 +150,7 @@ class _Pair:
             ] += 1
             for twin, each in zip(twins, operations, strict=True):
                 twin.sent.setdefault(deal, each)
+                twin.begun.setdefault(deal, (time_ms, twin.world.rules_version))
             if overtakes(deal, *twins):
                 self.overtaking.append(deal)
         if deal in self.calm.sent:
@@ -213,6 +222,7 @@ def play(scenario, rules_version):
         Legitimate.LAPSED_RIGHTS: lapsed_rights(scenario.disturbance, scenario.deals, pair.late),
         Legitimate.OPEN_ELECTIONS: pair.overtaking,
         Legitimate.EARLY_RELEASE: released_early(scenario.disturbance, scenario.deals, pair.late),
+        Legitimate.UNDATED_SALE: undated_sales(pair.disturbed, scenario.upgrade_at),
     }
     for difference, excused in touched.items():
         if result.findings and excused:  # Their units blur all that follows, so the rest is compared without them.

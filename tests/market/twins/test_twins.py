@@ -13,11 +13,11 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.market_world import account
 from tests.market.twins import business, disturbances, events, pair
 from tests.market.twins.business import Auction, Clawback, Forward, Freeze, MarginedRepo, Repo, Trade
-from tests.market.twins.differences import Legitimate
+from tests.market.twins.differences import Legitimate, undated_sales, values
 from tests.market.twins.disturbances import Disturbance, Lapse, Outage, Split, Stop
 from tests.market.twins.draw import draw
-from tests.market.twins.events import Ballot, Call, Dividend, Election, Options, Reorganisation
-from tests.market.twins.market import CASH, when
+from tests.market.twins.events import Ballot, Call, Dividend, Election, Options, Reorganisation, RestrictedSale
+from tests.market.twins.market import CASH, LOT, PRICE_FEN, when
 from tests.market.twins.pair import Scenario, play
 from tests.market.twins.regressions import REGRESSIONS
 from tests.market.twins.shrink import shrink
@@ -123,6 +123,10 @@ NEEDS = {
         Freeze(when(3, 13), "bond", "carol", lifted_at=when(5, 3), of_all_assets=True),
     ),
     Legitimate.TITLE_VOTES: (SALE, BALLOT),
+    Legitimate.UNDATED_SALE: (
+        Dividend(when(-10, 8), "share", -2),
+        RestrictedSale(when(-3, 9), "share", "bob", "alice", 3),
+    ),
 }
 
 
@@ -133,9 +137,36 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
         Legitimate.COVER_PAYS: replace(OUTAGE, ends_at=when(3, 15, 30)),
         Legitimate.EARLY_RELEASE: Stop(when(3, 23), when(5, 5)),
     }
-    result = play(Scenario(delays.get(difference, OUTAGE), NEEDS[difference]), NEWEST_RULES)
+    upgrade_at = when(-2) if difference is Legitimate.UNDATED_SALE else None
+    result = play(Scenario(delays.get(difference, OUTAGE), NEEDS[difference], upgrade_at), NEWEST_RULES)
     assert result.findings == []
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("upgrade_at", "record_day", "ex_day", "due", "paid"),
+    [
+        pytest.param(when(0, 8), 1, 1, 3_000_000, 3_000_000, id="accepted after the upgrade"),
+        pytest.param(when(0, 10), 1, 1, 3_000_000, 0, id="closes after the record date"),
+        pytest.param(when(0, 10), 3, 2, 3_000_000, 0, id="closes on the ex-date"),
+        pytest.param(when(3, 10), 3, 2, 3_000_000, 3_000_000, id="closes on the ex-date under version 5"),
+        pytest.param(when(0, 10), 3, 3, 3_000_000, 3_000_000, id="closes before the ex-date"),
+        pytest.param(when(0, 10), 1, 0, 0, 0, id="accepted on the ex-date"),
+    ],
+)
+def test_a_restricted_sale_is_excused_only_if_older_rules_cost_its_buyer_a_dividend(
+    upgrade_at, record_day, ex_day, due, paid
+):
+    """The buyer accepts on day 0, and the sale closes on day 2."""
+    dividend = Dividend(when(-10, 8), "share", record_day, ex_day=ex_day)
+    sale = RestrictedSale(when(0, 9), "share", "bob", "alice", 3)
+    twins = pair._Pair(Scenario(Disturbance(), (dividend, sale), upgrade_at), NEWEST_RULES)
+    twins.play()
+    without_sale = 10**15 + 100 * LOT
+    gains = [values(twin)["alice", "cash"] - without_sale for twin in (twins.calm, twins.disturbed)]
+    assert [each + 3 * LOT * PRICE_FEN for each in gains] == [due, paid]
+    assert undated_sales(twins.disturbed, upgrade_at) == ([] if paid == due else [sale])
 
 
 @pytest.mark.slow

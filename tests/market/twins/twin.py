@@ -16,12 +16,15 @@ class Restless(Exception):
 
 
 class Twin:
-    """``sent`` has the operations with which each deal began. ``today`` is the day of the input that is being built."""
+    """``sent`` has the operations with which each deal began. ``today`` is the day of the input that is being built.
+
+    ``begun`` has the time and the rules version at which each deal of both twins began.
+    """
 
     def __init__(self, disturbance, rules_version, crossed, upgrade_ms=None):
         self.disturbance, self.world = disturbance, founded(5 if upgrade_ms else rules_version)
         self._rules_version, self._upgrade_ms, self._crossed = rules_version, upgrade_ms or 0, crossed
-        self.sent, self.today = {}, 0
+        self.sent, self.begun, self.today = {}, {}, 0
 
     # The terms of an input
 
