@@ -167,6 +167,14 @@ REGRESSIONS = {
             Ballot(when(2, 9, 20), "share", 2, second_class="successor"),
         ),
     ),
+    "a restricted sale from before an upgrade meets an ex-date": Scenario(
+        Backlog(when(1, 23, 1), when(3, 23, 1), 4, 1),
+        (
+            Dividend(when(-10, 16, 15), "share", 1),
+            RestrictedSale(when(0, 11, 20), "share", "bob", "alice", 3),
+        ),
+        upgrade_at=when(2, 0, 0),
+    ),
     "a forward on a matured bond": Scenario(
         Backlog(when(1, 8, 30), when(3, 8, 30), 4, 840),
         (
