@@ -56,6 +56,7 @@ from p2pledger.market.features.governance import progress
 from p2pledger.market.features.obligations.collection import claimed_action
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
+from p2pledger.market.features.repo.income import owed_action
 from p2pledger.market.features.settlement.fails.corrections import upgrade_penalties
 from p2pledger.market.features.settlement.legacy.reindexing import schedule_reindexing
 from p2pledger.market.features.settlement.legacy.unmatched_review import schedule_review
@@ -210,13 +211,14 @@ def awaited_register(before: Books, books: Books, block: BlockContext, item: Due
         return asset
     if item.kind in _EARLIER_WORK or books.is_closing_cycle:
         return None
-    return closed_before(before, closed, _first_due_ms(before, item)) or None
+    return closed_before(before, closed, _first_due_ms(before, block, item)) or None
 
 
-def _first_due_ms(books: Books, item: DueItem) -> int:
+def _first_due_ms(books: Books, block: BlockContext, item: DueItem) -> int:
     """Return the time from which a task counts as due.
 
-    A payment to holders, and a market claim on it, count from the action's payment time, however late they run.
+    A payment to holders counts from the action's payment time, however late it runs. So do the market claims and the
+    debts of repos that pass it on. Otherwise rights could lapse with a holder that had no chance to deliver them.
     """
     if item.kind is DueKind.PAY_HOLDERS:
         return require_action(books, item.reference).pay_ms
@@ -224,6 +226,9 @@ def _first_due_ms(books: Books, item: DueItem) -> int:
         return min([item.time_ms, *(action.pay_ms for _, action, _ in claims_of(books, item.reference))])
     if item.kind is DueKind.COLLECT_DEBTS and (action := claimed_action(books, item.reference)):
         return min(item.time_ms, action.pay_ms)
+    if item.kind is DueKind.REPO_DEBT and block.has(Gate.REPO_INCOME_KEEPS_ITS_DATE):
+        if action := owed_action(books, item.reference):
+            return min(item.time_ms, action.pay_ms)
     return item.time_ms
 
 

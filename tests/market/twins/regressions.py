@@ -130,6 +130,14 @@ REGRESSIONS = {
             Trade(when(2, 13, 44), "share", "carol", "bob", 3),
         ),
     ),
+    "a repo passes on rights before they lapse": Scenario(
+        Stop(when(1, 18, 30), when(7, 18, 30)),
+        (
+            Reorganisation(when(-11, 16, 54), "rights", 4, "exercise", (("successor", "1", 1),)),
+            RightsIssue(when(-10, 10, 0), "successor", 1),
+            Repo(when(0, 13, 43), "successor", "alice", "carol", 5, 4),
+        ),
+    ),
     "pledged units of a redeemed bond have no votes": Scenario(
         Backlog(when(2, 19, 30), when(3, 19, 30), 4, 3600),
         (

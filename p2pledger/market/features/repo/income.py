@@ -51,7 +51,7 @@ from p2pledger.primitives.market.repos import (
     IncomeTo,
 )
 
-__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back"]
+__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back", "owed_action"]
 
 _WHILE_PAYING_MS: Final = 60_000
 
@@ -156,6 +156,12 @@ def _limited(block: BlockContext, amount: int) -> int:
 def current_repos(books: Books, block: BlockContext, agreement: bytes) -> list[RepoRow]:
     """Return an agreement's open repos, after processing their past record dates (``caught_up``)."""
     return caught_up(books, block, repos_under(books, agreement))
+
+
+def owed_action(books: Books, reference: bytes) -> ActionRow | None:
+    """Return the corporate action whose income a debt passes on, or None for the rest of a close-out."""
+    debt = books.row(DebtRow, DebtRow.key(reference))
+    return books.row(ActionRow, ActionRow.key(debt.action)) if debt and debt.action else None
 
 
 def collect_debt(books: Books, block: BlockContext, reference: bytes) -> int:
