@@ -7,15 +7,22 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.engine.ledger.trade_records import stored_table
 from p2pledger.market.execution.transition import execute_block
 from tests.market.walk import stage
-from tests.market.walk.walker import walk
+from tests.market.walk.tally import Tally
+from tests.market.walk.walker import walk, walk_leg
 from tests.sizes import sized
 
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory"),
+]
 
-@pytest.mark.slow
-@pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory")
-def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
+
+@pytest.fixture
+def repeats(tmp_path, monkeypatch):
+    """Repeat each block of a walk from intact and from damaged pages. Return the cache and the counts of repeats."""
     cache, rng, seen = core.PageCache(str(tmp_path), KEY_WIDTHS, 0, range(0)), random.Random(1), Counter()
     paged, executed, make_block = cache.open_state(), [], stage.Stage.block
 
@@ -47,10 +54,11 @@ def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
         while executed:
             before, batches, block, expected = executed.pop(0)
             with paged.branch() as branch:  # The walk also goes back to earlier states.
-                for table in before.changed_tables(paged):
+                for table in map(stored_table, before.changed_tables(paged)):
                     for key, _, value in before.changes(paged, table, None, 2**40):
                         branch.delete(table, key) if value is None else branch.put(table, key, value)
                 paged = branch.commit()
+            assert paged.root() == before.root(), "the copy differs"
             execute_damaged(batches, expected, **block)
             outcome = execute_block(paged, batches, **block)
             assert (outcome.roots, outcome.codes) == (expected.roots, expected.codes)
@@ -60,6 +68,18 @@ def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
 
     monkeypatch.setattr(stage, "execute_block", record)
     monkeypatch.setattr(stage.Stage, "block", repeat_from_pages)
+    return cache, seen
+
+
+def test_neither_the_cache_nor_damage_changes_a_result(repeats):
+    cache, seen = repeats
     walk(11, sized(200, full=10_000))
     assert seen["blocks"] > seen["unreadable"] > 0
     assert cache.statistics()[1] > 10 * seen["blocks"]
+
+
+@pytest.mark.full_size
+def test_pages_follow_a_walk_that_goes_back_over_trade_records(repeats):
+    _, seen = repeats
+    walk_leg(11, 1, 300, Tally())
+    assert seen["blocks"]
