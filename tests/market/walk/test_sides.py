@@ -5,7 +5,9 @@ import pytest
 from p2pledger.market.features.settlement import agreement
 from p2pledger.market.features.settlement.entry import rejections
 from p2pledger.market.features.settlement.matching import decision, placing, venue_reports
+from p2pledger.market.rule import Refused
 from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.reasons import Reason
 from tests.market.walk.episodes import draw_episode, own_sides
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally
@@ -67,6 +69,22 @@ def test_sides_among_disturbances_and_other_business(earlier_rules):
         play(seed, tally, is_mixed=True, earlier_rules=earlier_rules)
     assert tally.others["sides: linked"]
     assert tally.worked["rekey_instructions"] or not earlier_rules
+
+
+@pytest.mark.parametrize("earlier_rules", [7, 8])
+def test_a_trust_limit_stops_a_link_beside_other_rows_of_credit(earlier_rules):
+    tally = Tally()
+    play(29, tally, is_mixed=True, earlier_rules=earlier_rules)
+    assert tally.others["sides: link stopped by a limit"]
+
+
+def test_the_books_notice_a_link_that_is_refused_within_the_limits(monkeypatch):
+    def refuse(*_):
+        raise Refused(Reason.OVER_LIMIT, "no limit is exceeded")
+
+    monkeypatch.setattr(placing, "link_side", refuse)
+    with pytest.raises(AssertionError, match="conflicts with its own terms"):
+        play(29, Tally(), is_mixed=True, earlier_rules=8)
 
 
 @pytest.mark.parametrize("finding", FAULTS)

@@ -383,7 +383,8 @@ def _owed_now(books: Books, legs: Sequence[Leg], trade_day: int) -> Counter | No
 
 def _exceeds_a_limit(books: Books, leg: Leg) -> bool:
     """Return whether a limit on the deliverer's debts, or on the receiver's holding, has no room for a delivery."""
-    for key, limit in books.rows(LimitRow):
+    limits = (each for kind in LimitKind for each in books.rows(LimitRow, bytes((kind,))))  # CREDIT has other rows too.
+    for key, limit in limits:
         kind, account, asset = key[0], key[1:33], key[33:49]
         subject, held = (leg.taker, books.holding(asset, account).total) if kind == LimitKind.TRUST else (leg.giver, 0)
         covers = asset == leg.asset and account in (subject, holder_of(books, subject))
