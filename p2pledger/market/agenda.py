@@ -226,7 +226,7 @@ def _first_due_ms(books: Books, block: BlockContext, item: DueItem) -> int:
         return min([item.time_ms, *(action.pay_ms for _, action, _ in claims_of(books, item.reference))])
     if item.kind is DueKind.COLLECT_DEBTS and (action := claimed_action(books, item.reference)):
         return min(item.time_ms, action.pay_ms)
-    if item.kind is DueKind.REPO_DEBT and block.has(Gate.REPO_INCOME_KEEPS_ITS_DATE):
+    if item.kind is DueKind.REPO_DEBT and block.has(Gate.DELAYED_RIGHTS_PASS_ON):
         if action := owed_action(books, item.reference):
             return min(item.time_ms, action.pay_ms)
     return item.time_ms

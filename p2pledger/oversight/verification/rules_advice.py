@@ -59,7 +59,7 @@ RISKS: Final = {
     Gate.CLOSE_OUT_VALUES: "A close-out omits income and penalties, and one unpriced unit of collateral blocks it.",
     Gate.FAILING_MEMBER_IS_SURETY: "A performing member can lose its guarantee because of its own cap.",
     Gate.BONUS_EX_DATE: "A buyer at the ex price of a bonus issue gets the bonus units too.",
-    Gate.REPO_INCOME_KEEPS_ITS_DATE: "After a stop or an outage, a repo's side can owe the value of lapsed rights.",
+    Gate.DELAYED_RIGHTS_PASS_ON: "After a delay, a repo's side or a punctual seller can owe lapsed rights' value.",
     Gate.LABELLED_CHARGES: "A fee can make a funded trade fail, take it out of netting, or prevent its cancellation.",
     Gate.RECORDED_OBSTACLES: "A funded trade can miss its day, and the wrong side can pay the penalty.",
     Gate.LOCKS_RESPECT_DATES: "A counterparty's early lock can take the units that a firm needs for today's trades.",

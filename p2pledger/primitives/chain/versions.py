@@ -207,7 +207,7 @@ class Gate(Enum):
     )
     FAILING_MEMBER_IS_SURETY = 9, "A failing member answers for its counterparty's side above that member's cap."
     BONUS_EX_DATE = 9, "A bonus issue can have an ex-date, from which buyers do not get the bonus units."
-    REPO_INCOME_KEEPS_ITS_DATE = 9, "Rights that a delay pays late are passed on under a repo before their deadline."
+    DELAYED_RIGHTS_PASS_ON = 9, "After a delay, rights owed under a repo or a trade are passed on before they lapse."
 
     CUM_ONLY_TAKES = 9, "The taker of an offer can refuse an asset that is ex. Payments by a route depend on this."
 

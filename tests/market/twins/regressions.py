@@ -138,6 +138,14 @@ REGRESSIONS = {
             Repo(when(0, 13, 43), "successor", "alice", "carol", 5, 4),
         ),
     ),
+    "a delayed trade passes on rights before they lapse": Scenario(
+        Stop(when(1, 18, 30), when(7, 18, 30)),
+        (
+            Reorganisation(when(-11, 16, 54), "rights", 4, "exercise", (("successor", "1", 1),)),
+            RightsIssue(when(-10, 10, 0), "successor", 1),
+            Trade(when(1, 13), "successor", "carol", "bob", 3, lag=1, market="GROSS"),
+        ),
+    ),
     "pledged units of a redeemed bond have no votes": Scenario(
         Backlog(when(2, 19, 30), when(3, 19, 30), 4, 3600),
         (

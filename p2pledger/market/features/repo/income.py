@@ -51,7 +51,7 @@ from p2pledger.primitives.market.repos import (
     IncomeTo,
 )
 
-__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back", "owed_action"]
+__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back"]
 
 _WHILE_PAYING_MS: Final = 60_000
 

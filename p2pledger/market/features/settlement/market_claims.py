@@ -140,6 +140,24 @@ def note_claims(
             schedule(books, max(action.pay_ms, block.time_ms), DueKind.PAY_CLAIMS, instruction)
 
 
+def claimed_rights(
+    books: Books, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow], time_ms: int
+) -> Iterator[bytes]:
+    """Yield the rights that a trade's deliverers would have to pass on if it settled at a later time.
+
+    Only open actions are read, because the number of closed ones has no limit. ``brings_claim`` cannot look ahead: it
+    waits until the ledger has processed the record date.
+    """
+    periods = [(leg.asset, row.transformed_ms, U64_MAX) for leg in legs]
+    periods += [(each.leg.asset, each.from_ms, each.until_ms) for each in former_legs(books, instruction, row)]
+    for asset, from_ms, until_ms in dict.fromkeys(periods):
+        for identifier in open_actions_of(books, asset):
+            terms = (action := require_action(books, identifier)).terms
+            is_cum_rights = terms.kind is ActionKind.RIGHTS and row.trade_day < terms.first_ex_day
+            if is_cum_rights and _is_in(action, from_ms, min(until_ms, time_ms)):
+                yield terms.money
+
+
 def note_held_claims(
     books: Books,
     block: BlockContext,

@@ -27,7 +27,8 @@ both in sync.
 The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
 version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is evaluated as of that cut-off
 (``BlockContext.as_of_ms``). From version 6 on, so is one that any delay would carry past a reorganisation, and from
-version 8 on, one that the last block before the cut-off has scheduled.
+version 8 on, one that the last block before the cut-off has scheduled. From version 9 on, the reorganisation may also
+be that of rights on which the trade brings a market claim.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ from p2pledger.market.features.settlement.fails.penalties import note_part
 from p2pledger.market.features.settlement.fails.settings import open_day
 from p2pledger.market.features.settlement.former_legs import agreed_legs, outturn_assets
 from p2pledger.market.features.settlement.legacy.queueing import list_failure
-from p2pledger.market.features.settlement.market_claims import note_claims
+from p2pledger.market.features.settlement.market_claims import claimed_rights, note_claims
 from p2pledger.market.features.settlement.obstacles import LegRefused, Obstacle, short_leg_of, unfunded_leg_of
 from p2pledger.market.features.settlement.queue.floods import defer_refused
 from p2pledger.market.features.settlement.queue.listing import free_units_needed, leave_queue
@@ -550,24 +551,37 @@ def settle_due(books: Books, block: BlockContext, reference: bytes, attempt: Att
             later = with_another_day(require_calendar(books, row.calendar), block, later)  # It had no chance.
         if block.cut_off_ms or row.expires_ms < block.time_ms <= later.expires_ms:
             row, refusal = later, attempt(books, block, reference, later)
-    if refusal is None or _settles_before_closure(books, block, reference, row):
+    if refusal is None:
         return row.leg_count
-    row = replace(row, due_kind=0, due_ms=0)
-    return row.leg_count + fail_after_part(books, block, reference, row, refusal, attempt)
+    cost, unscheduled = row.leg_count, replace(row, due_kind=0, due_ms=0)
+    if (earlier := _as_of_day_before_closure(books, block, reference, row)) is not None:
+        if (short := attempt(books, earlier, reference, row)) is None:
+            return cost
+        hides_shortfall = short_leg_of(refusal) is None and short_leg_of(short) is not None and not row.is_locked
+        may_settle_part = hides_shortfall and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
+        if may_settle_part and _settles_in_part(books, earlier, reference, unscheduled):
+            cost, unscheduled = 2 * cost, require_instruction(books, reference)
+    return cost + fail_after_part(books, block, reference, unscheduled, refusal, attempt)
 
 
-def _settles_before_closure(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Try to settle a delayed trade as of its original day, if the delay would carry it past a reorganisation.
+def _as_of_day_before_closure(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow
+) -> BlockContext | None:
+    """Return the context of a delayed trade's own cut-off, if the delay would carry the trade past a reorganisation.
 
-    Return whether it settled. By the next business day, traded rights would have lapsed, and the buyer would have
-    missed the deadline for elections.
+    By the next business day, traded rights would have lapsed, and the buyer would have missed the deadline for
+    elections. Rights that the seller must pass on would have lapsed too, and the seller would owe their value.
     """
     cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
     if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < block.as_of_ms:
-        return False
-    closes_ms = (each for leg in legs_of(books, identifier) for each in _closing_times(books, leg.asset))
-    is_overtaken = any(row.due_ms <= each <= calendar.next_settlement_ms(0, block.time_ms) for each in closes_ms)
-    return is_overtaken and attempt_gross(books, replace(block, cut_off_ms=cut_off_ms), identifier, row) is None
+        return None
+    legs, next_ms = legs_of(books, identifier), calendar.next_settlement_ms(0, block.time_ms)
+    assets = [leg.asset for leg in legs]
+    if block.has(Gate.DELAYED_RIGHTS_PASS_ON):
+        assets += claimed_rights(books, identifier, row, legs, next_ms)
+    closes_ms = (each for asset in dict.fromkeys(assets) for each in _closing_times(books, asset))
+    is_overtaken = any(row.due_ms <= each <= next_ms for each in closes_ms)
+    return replace(block, cut_off_ms=cut_off_ms) if is_overtaken else None
 
 
 def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
