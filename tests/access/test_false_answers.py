@@ -1,12 +1,15 @@
 """A node that the client has not been told to trust cannot change a payee or an amount by a false answer."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger import InvalidInput, P2PLedgerError, sync
 from p2pledger.client.api import claim_proofs
-from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.network import queries as node_queries
 from p2pledger.engine.rpc.connection import TimedOut
+from p2pledger.primitives.names import account_of_key
 from tests.access.false_answers import (
     balances,
     count_proofs,
@@ -109,11 +112,16 @@ def test_a_hidden_asset_is_not_taken_to_have_no_decimals(network, monkeypatch):
     assert (done.code, "decimals of CNY@ICBC are not known" in done.talk, balances(network)) == (2, True, before)
 
 
-def test_the_account_of_a_node_needs_its_digits_or_a_trusted_node(network):
-    pay = "tx", "transfer", "broker-1", f"node {NODE}", CASH, 1, "-d", network.office
-    done = network.command(*pay, "--json")
+def test_the_account_of_a_node_is_proved_by_its_seat(network, monkeypatch):
+    [seat] = network.genesis.validator_set.members
+    for payer, directory in payers(network):
+        network.run("tx", "transfer", payer, f"node {NODE}", CASH, 1, "-d", directory)
+    assert network.admin.holdings(account_of_key(seat.key).hex()) == {CASH: 2}
+    false_seats = ValidatorsRow((replace(seat, key=network.thief.key.public_key),)).encode()
+    falsify(monkeypatch, {(Table.VALIDATORS, validators_key(0)): false_seats})
+    monkeypatch.setattr(claim_proofs, "PROOF_TIMEOUT_S", 0.3)
+    done = network.command("tx", "transfer", "broker-1", f"node {NODE}", CASH, 1, "--json", "-d", network.office)
     assert (done.code, done.values["code"]) == (2, "unproved")
-    network.run(*pay, "--node", NODE)
 
 
 def test_a_named_node_is_asked_for_no_proof(network, monkeypatch):

@@ -129,12 +129,13 @@ def test_proofs_begin_when_the_own_node_or_the_host_is_lost(tmp_path):
         with sync.connect(directory) as own, sync.connect(**host, keys=[directory / "keys/A.json"]) as hosted:
             for ledger in own, hosted:
                 assert ledger.transfer("A", "node B", EUR, 1).ok
+                assert ledger.inner.client._claims.checkpoint is None
             market.stop("A")
             for ledger in own, hosted:
                 assert ledger.transfer("A", "C", EUR, 1).ok
-                with pytest.raises(InvalidInput, match="cannot prove"):
-                    ledger.transfer("A", "node B", EUR, 1)
-            assert hosted.holdings("A")[EUR] == 96
+                assert ledger.transfer("A", "node B", EUR, 1).ok
+                assert ledger.inner.client._claims.checkpoint.header.height > 0
+            assert hosted.holdings("A")[EUR] == 94
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from p2pledger.engine.rpc.recent_finality import first_checkpoint, verify_recent
 from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.names import account_of_key, asset_id
+from p2pledger.primitives.names import asset_id
 from p2pledger.services.importing import market, sending
 from p2pledger.services.importing import run as importing
 from p2pledger.services.importing.onboarding import onboard
@@ -231,13 +231,14 @@ def test_an_import_takes_the_digits_of_a_party_whose_name_has_no_proof(network, 
     assert drafts_for(network, party) == [1]
 
 
-def test_the_digits_of_a_node_work_on_a_new_connection(network):
+def test_a_party_that_is_named_like_a_node_is_paid_by_its_quoted_name(network):
+    party = network.register("node Invest")
+    with sync.connect(network.office) as ledger, pytest.raises(InvalidInput, match="double quotes"):
+        ledger.transfer("broker-1", "node Invest", CASH, 1)
+    before = network.admin.holdings(party.account.hex())[CASH]
     with sync.connect(network.office) as ledger:
-        digits = account_of_key(ledger.client.node.node_key).hex()
-        with pytest.raises(InvalidInput, match="cannot prove"):
-            ledger.transfer("broker-1", f"node {NODE}", CASH, 1)
-    with sync.connect(network.office) as ledger:
-        assert ledger.transfer("broker-1", digits, CASH, 1).ok
+        ledger.transfer("broker-1", '"node Invest"', CASH, 1).check()
+    assert network.admin.holdings(party.account.hex())[CASH] == before + 1
 
 
 def test_a_party_that_is_renamed_after_a_read_needs_a_new_connection(network):

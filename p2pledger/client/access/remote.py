@@ -20,7 +20,7 @@ from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, describe_node_faults, is_institution
 from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
-from p2pledger.client.api.claims import Claims
+from p2pledger.client.api.claims import Claims, NameClaim
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
@@ -31,7 +31,7 @@ from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name
+from p2pledger.primitives.names import account_of_key, asset_text, genesis_account_id, match_known_name
 from p2pledger.primitives.notation.values import Names
 
 if TYPE_CHECKING:
@@ -84,6 +84,9 @@ class RemoteNetwork:
             self._named_node = named if named in names else ""
             trusted |= institution.listed_node_keys(named)
         self._claims = Claims(genesis, trusted, partial(_known_headers, self.directory, genesis))
+        if card.has_node:  # In a public network, the ledger has no name for it.
+            for text in card.name, f"node {card.name}":
+                self._claims.accept(NameClaim(account_of_key(bytes.fromhex(card.node_key)), text))
 
     @cached_property
     def names(self) -> Names:

@@ -1,21 +1,28 @@
 """Proves claims (``claims.py``) by Merkle proofs of their rows, under a header that a quorum has finalised.
 
-A name or an LEI is proved by its row in the table of look-alikes, and decimals by the asset's row. Only rows that exist
-are asked for, since a guest may not see the proof of an absence. A header certifies the state before its block, so a
-new row can be proved one block later.
+A party's name or LEI is proved by its row in the table of look-alikes, a node's name by its seat or its admission,
+and decimals by the asset's row. Only rows that exist are asked for, since a guest may not see the proof of an absence.
+A header certifies the state before its block, so a new row can be proved one block later.
 
 The node chooses the header. So a proof shows that an account has had the name, not that it still has it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final, TypeAlias
 
 import trio
 
 from p2pledger.client.api.claims import Claim, Claims, DecimalsClaim, NameClaim
-from p2pledger.client.api.names import LEI_KIND, PARTY_NAME_KIND, decode_name_row, fetch_rows
+from p2pledger.client.api.names import (
+    LEI_KIND,
+    PARTY_NAME_KIND,
+    decode_name_row,
+    decode_node_row,
+    fetch_node_rows,
+    fetch_rows,
+)
 from p2pledger.client.api.prefixes import is_reserved_spelling
 from p2pledger.client.api.shared_reads import SharedReads
 from p2pledger.engine.ledger import proofs
@@ -41,9 +48,7 @@ _ROWS_PER_OLD_QUERY: Final = 16
 _FIRST_LARGE_WIRE_VERSION: Final = 4
 _TRUSTED_NODE: Final = "use --node or node= with a trusted node from your network file ('p2pledger docs trust')"
 _HINT: Final = f"Nothing was signed. Connect again, or {_TRUSTED_NODE}"
-_DIGITS_HINT: Final = (
-    f"Nothing was signed. Connect again with the account's 64 digits from its owner, or {_TRUSTED_NODE}"
-)
+_QUOTES_HINT: Final = f"Nothing was signed. Connect again and put a party's name in double quotes, or {_TRUSTED_NODE}"
 
 
 async def prove_claims(client: SharedReads, claims: Claims, wanted: Collection[Claim]) -> None:
@@ -77,17 +82,27 @@ async def _find_name_rows(client: SharedReads, names: Sequence[NameClaim]) -> li
     keys = {x: name_keys(LEI_KIND if x.is_lei else PARTY_NAME_KIND, x.text) for x in names}
     rows = await fetch_rows(client, int(Table.LOOKALIKES), [key for each in keys.values() for key in each])
     found: list[tuple[Claim, _Place]] = []
+    node_rows: dict[_Place, bytes] | None = None
     for claim in names:
-        key = next((key for key in keys[claim] if key in rows and _confirms(rows[key], claim)), None)
-        if key is None:
+        place = _first_confirming({(Table.LOOKALIKES, key): rows[key] for key in keys[claim] if key in rows}, claim)
+        if place is None and not claim.is_lei:
+            node_rows = node_rows or await fetch_node_rows(client)
+            place = _first_confirming(node_rows, claim)
+        if place is None:
             raise _unproved_error(client, claim)
-        found.append((claim, (Table.LOOKALIKES, key)))
+        found.append((claim, place))
     return found
 
 
-def _confirms(row: bytes, claim: Claim) -> bool:
+def _first_confirming(rows: Mapping[_Place, bytes], claim: Claim) -> _Place | None:
+    return next((place for place, row in rows.items() if _confirms(place, row, claim)), None)
+
+
+def _confirms(place: _Place, row: bytes, claim: Claim) -> bool:
     if isinstance(claim, DecimalsClaim):
         return Asset.decode(row).decimals == claim.decimals
+    if place[0] != Table.LOOKALIKES:
+        return Names(nodes=dict(decode_node_row(*place, row))).find_account(claim.text) == claim.account
     if is_reserved_spelling(claim.text):  # The node may have hidden the account or the node that it really means.
         return False
     name, owner = decode_name_row(row)
@@ -107,7 +122,7 @@ async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tupl
             else:
                 missing = []
                 for (claim, place), row in zip(wanted, rows, strict=True):
-                    if row is not None and _confirms(row, claim):
+                    if row is not None and _confirms(place, row, claim):
                         claims.accept(claim)
                     elif row is not None and isinstance(claim, DecimalsClaim):  # Decimals never change.
                         raise _unproved_error(client, claim)
@@ -152,10 +167,10 @@ def _describe(claim: Claim) -> str:
 def _unproved_error(client: SharedReads, claim: Claim) -> InvalidInput:
     why, hint = "a node has answered falsely, or the asset is not in a certified block yet", _HINT
     if isinstance(claim, NameClaim) and is_reserved_spelling(claim.text):
-        why = "there is no proof for a node's account, or for a party that is named like a node or an account"
-        hint = _DIGITS_HINT
+        why = "a node has answered falsely, or it is a party that is named like a node or an account"
+        hint = _QUOTES_HINT
     elif isinstance(claim, NameClaim) and claim.is_lei:
         why = "a node has answered falsely, or the party does not have this LEI in a certified block"
     elif isinstance(claim, NameClaim):
-        why = "a node has answered falsely, the party is new or was renamed, or only a node has this name"
+        why = "a node has answered falsely, or the party is new or was renamed"
     return InvalidInput(f"node {client.node.name} cannot prove {_describe(claim)}", why=why, hint=hint, code="unproved")

@@ -43,20 +43,34 @@ async def all_decimals(client: Queries) -> dict[bytes, int]:
 
 async def fetch_node_names(client: SharedReads) -> dict[bytes, str]:
     """Return the names, by node key, of all past and present validators and of the read-only nodes."""
-    seats = []
-    for data in (await rows_of_kind(client, _VALIDATORS_TABLE)).values():
-        for values in _decode_single_field(data).array("seats", most=1_024):
-            seat = Fields(values, what="seat", count=3)
-            key, _, name = seat.binary("key", 32), seat.integer("weight"), seat.text("name", most=64)
-            seats.append((key, name))
+    seats, readers = list[tuple[bytes, str]](), list[tuple[bytes, str]]()
+    for (table, key), row in (await fetch_node_rows(client)).items():
+        (seats if table == _VALIDATORS_TABLE else readers).extend(decode_node_row(table, key, row))
+    return node_names(client.genesis.engine, seats, readers)
+
+
+async def fetch_node_rows(client: SharedReads) -> dict[tuple[int, bytes], bytes]:
+    """Return the rows that name nodes, by table and key: the validator sets in their order, and then the readers."""
+    rows = {(_VALIDATORS_TABLE, key): row for key, row in (await rows_of_kind(client, _VALIDATORS_TABLE)).items()}
     try:
-        rows = await rows_of_kind(client, _GOVERNANCE_TABLE, _READERS_PREFIX)
+        readers = await rows_of_kind(client, _GOVERNANCE_TABLE, _READERS_PREFIX)
     except RequestFailed as error:
         if error.code != "not_entitled":
             raise
-        rows = {}  # A guest knows only the validators.
-    readers = [(key[1:33], _decode_single_field(data).text("name", most=64)) for key, data in rows.items()]
-    return node_names(client.genesis.engine, seats, readers)
+        readers = {}  # A guest knows only the validators.
+    return rows | {(_GOVERNANCE_TABLE, key): row for key, row in readers.items()}
+
+
+def decode_node_row(table: int, key: bytes, row: bytes) -> list[tuple[bytes, str]]:
+    """Return the keys and names of the nodes in a row of ``fetch_node_rows``. Raises PeerFault."""
+    if table == _GOVERNANCE_TABLE:
+        return [(key[1:33], _decode_single_field(row).text("name", most=64))]
+    seats = []
+    for values in _decode_single_field(row).array("seats", most=1_024):
+        seat = Fields(values, what="seat", count=3)
+        node_key, _, name = seat.binary("key", 32), seat.integer("weight"), seat.text("name", most=64)
+        seats.append((node_key, name))
+    return seats
 
 
 async def accounts_shadowed_by_names(client: SharedReads, names: Iterable[str]) -> frozenset[bytes]:
