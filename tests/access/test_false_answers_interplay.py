@@ -5,7 +5,7 @@ import pickle
 import pytest
 import trio
 
-from p2pledger import Cluster, InvalidInput, P2PLedgerError, connect, sync
+from p2pledger import Cluster, P2PLedgerError, connect, sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.api import claim_proofs
