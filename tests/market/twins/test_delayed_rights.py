@@ -5,11 +5,16 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.market.contracts import PublishValue
+from p2pledger.primitives.market.reorganisations import Elect
+from p2pledger.primitives.names import asset_text
+from tests.market.interplay.linked_events import tasks
+from tests.market.market_world import account
 from tests.market.twins.business import Repo, Trade, Transfer
 from tests.market.twins.differences import values
 from tests.market.twins.disturbances import Backlog, Disturbance, Outage, Stop
 from tests.market.twins.events import Dividend, Reorganisation, RightsIssue
-from tests.market.twins.market import LOT, MARKETS, day_of, when
+from tests.market.twins.market import ASSETS, LOT, MARKETS, date, day_of, when
 from tests.market.twins.twin import Twin
 
 EXERCISE = Reorganisation(when(-11, 16), "rights", 4, "exercise", (("successor", "1", 1),))
@@ -134,3 +139,50 @@ def test_without_a_delay_units_that_arrive_after_the_cut_off_wait_although_right
 def test_under_version_8_a_delayed_seller_keeps_the_rights_and_owes_their_outturn(market):
     twin = _start(STOP, EXERCISE, ISSUE, replace(SALE, market=market), rules_version=8)
     assert _count_outcome(twin) == ([200, 200], [106, 94])
+
+
+PRICED_EXERCISE = replace(EXERCISE, price_fen=5)
+NETTED_CHAIN = (
+    replace(SALE, buyer="dave", market="NET"),
+    replace(SALE, seller="dave", market="NET", at=when(1, 13, 10)),
+)
+"""Dave has no money, so neither trade can settle gross."""
+
+
+def _elect_tasks(twin, party):
+    return [line.sentence for line in tasks(twin.world, party) if line.what == "elect"]
+
+
+def _exercise(twin, party, lots, time_ms):
+    [action] = twin.unfinished("rights")
+    assert twin.accepts([Elect(account(party), action, ASSETS["rights"], lots * LOT, 1)], time_ms)
+
+
+@pytest.mark.parametrize(
+    ("delay", "trades", "time_ms"),
+    [
+        (STOP, NETTED_CHAIN, when(7, 19)),
+        (STOP, [replace(SALE, buyer="dave", market="CCP")], when(7, 19)),
+        (Disturbance(), [replace(SALE, buyer="dave")], when(4, 12)),
+    ],
+    ids=["netting", "novation", "late buyer"],
+)
+def test_a_seller_that_cannot_pass_on_rights_is_warned_while_it_can_exercise_them(delay, trades, time_ms):
+    twin = _start(delay, EXERCISE, ISSUE, *trades)
+    assert _count_lots(twin, "rights", time_ms, ["carol"]) == [200]
+    [sentence] = _elect_tasks(twin, "carol")
+    assert "200,000,000 are not exercised. If you owe some under an open trade or a repo" in sentence
+
+
+def test_a_seller_recovers_the_value_that_it_owes_by_exercising_the_rights():
+    """A right is worth 7 fen: a share of 12 for a price of 5. So three lots gain Carol the 21 that she owes."""
+    twin = _start(STOP, PRICED_EXERCISE, ISSUE, *NETTED_CHAIN)
+    assert twin.accepts([PublishValue(account("csdc"), asset_text(ASSETS["rights"]), date(1), "0.07")], when(1, 14))
+    cash = _count_lots(twin, "cash", when(7, 19))
+    _exercise(twin, "carol", 197, when(7, 19, 10))
+    assert ["3,000,000 are not exercised" in each for each in _elect_tasks(twin, "carol")] == [True]
+    _exercise(twin, "carol", 200, when(7, 19, 20))
+    assert _elect_tasks(twin, "carol") == []
+    assert _count_lots(twin, "successor", when(12)) == [103, 100 - 3 + 200]
+    changes = [after - before for after, before in zip(_count_lots(twin, "cash", when(13)), cash, strict=True)]
+    assert changes == [-36 + 21, 36 - 21 - 200 * 5]
