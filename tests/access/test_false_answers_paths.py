@@ -233,7 +233,7 @@ def test_an_import_takes_the_digits_of_a_party_whose_name_has_no_proof(network, 
 
 def test_a_party_that_is_named_like_a_node_is_paid_by_its_quoted_name(network):
     party = network.register("node Invest")
-    with sync.connect(network.office) as ledger, pytest.raises(InvalidInput, match="double quotes"):
+    with sync.connect(network.office) as ledger, pytest.raises(InvalidInput, match="quoted name"):
         ledger.transfer("broker-1", "node Invest", CASH, 1)
     before = network.admin.holdings(party.account.hex())[CASH]
     with sync.connect(network.office) as ledger:

@@ -1,8 +1,8 @@
 """Proves claims (``claims.py``) by Merkle proofs of their rows, under a header that a quorum has finalised.
 
-A party's name or LEI is proved by its row in the table of look-alikes, a node's name by its seat or its admission,
-and decimals by the asset's row. Only rows that exist are asked for, since a guest may not see the proof of an absence.
-A header certifies the state before its block, so a new row can be proved one block later.
+A party's name or LEI is proved by its row in the table of look-alikes, a node's name by its present seat or its
+admission, and decimals by the asset's row. Only rows that exist are asked for, since a guest may not see the proof of
+an absence. A header certifies the state before its block, so a new row can be proved one block later.
 
 The node chooses the header. So a proof shows that an account has had the name, not that it still has it.
 """
@@ -26,14 +26,15 @@ from p2pledger.client.api.names import (
 from p2pledger.client.api.prefixes import is_reserved_spelling
 from p2pledger.client.api.shared_reads import SharedReads
 from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.finality import decode_validators
 from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.rpc.recent_finality import first_checkpoint, verify_recent_header
 from p2pledger.primitives.backoff import Backoff
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.lookalikes import name_keys
-from p2pledger.primitives.names import asset_text, genesis_account_id
+from p2pledger.primitives.names import account_of_key, asset_text, genesis_account_id
 from p2pledger.primitives.notation.values import Names
 
 _Place: TypeAlias = tuple[int, bytes]
@@ -48,7 +49,7 @@ _ROWS_PER_OLD_QUERY: Final = 16
 _FIRST_LARGE_WIRE_VERSION: Final = 4
 _TRUSTED_NODE: Final = "use --node or node= with a trusted node from your network file ('p2pledger docs trust')"
 _HINT: Final = f"Nothing was signed. Connect again, or {_TRUSTED_NODE}"
-_QUOTES_HINT: Final = f"Nothing was signed. Connect again and put a party's name in double quotes, or {_TRUSTED_NODE}"
+_QUOTES_HINT: Final = f"Nothing was signed. Connect again with the quoted name or the 64 digits, or {_TRUSTED_NODE}"
 
 
 async def prove_claims(client: SharedReads, claims: Claims, wanted: Collection[Claim]) -> None:
@@ -62,7 +63,7 @@ async def prove_claims(client: SharedReads, claims: Claims, wanted: Collection[C
                 claims.accept(claim)
             else:
                 names.append(claim)
-    pending = [*places.items(), *await _find_name_rows(client, names)]
+    pending = [*places.items(), *await _find_name_rows(client, names, founders)]
     while pending:
         count = _ROWS_PER_QUERY if client.node.wire_version >= _FIRST_LARGE_WIRE_VERSION else _ROWS_PER_OLD_QUERY
         await _prove_rows(client, claims, pending[:count])
@@ -77,32 +78,47 @@ def _follows_from_text(claim: NameClaim, founders: Names) -> bool:
     )
 
 
-async def _find_name_rows(client: SharedReads, names: Sequence[NameClaim]) -> list[tuple[Claim, _Place]]:
+async def _find_name_rows(
+    client: SharedReads, names: Sequence[NameClaim], founders: Names
+) -> list[tuple[Claim, _Place]]:
     """Return the row that will prove each claim, by the node's newest state. Raises InvalidInput if there is none."""
     keys = {x: name_keys(LEI_KIND if x.is_lei else PARTY_NAME_KIND, x.text) for x in names}
     rows = await fetch_rows(client, int(Table.LOOKALIKES), [key for each in keys.values() for key in each])
     found: list[tuple[Claim, _Place]] = []
     node_rows: dict[_Place, bytes] | None = None
     for claim in names:
-        place = _first_confirming({(Table.LOOKALIKES, key): rows[key] for key in keys[claim] if key in rows}, claim)
-        if place is None and not claim.is_lei:
+        place = _last_confirming({(Table.LOOKALIKES, key): rows[key] for key in keys[claim] if key in rows}, claim)
+        if place is None and _may_name_node(claim, founders):
             node_rows = node_rows or await fetch_node_rows(client)
-            place = _first_confirming(node_rows, claim)
+            place = _last_confirming(node_rows, claim)
         if place is None:
             raise _unproved_error(client, claim)
         found.append((claim, place))
     return found
 
 
-def _first_confirming(rows: Mapping[_Place, bytes], claim: Claim) -> _Place | None:
-    return next((place for place, row in rows.items() if _confirms(place, row, claim)), None)
+def _may_name_node(claim: NameClaim, founders: Names) -> bool:
+    """Return whether the text may mean a node's account. A founder's name means the founder, and not its node."""
+    return not claim.is_lei and (claim.text.strip().startswith("node ") or founders.find_account(claim.text) is None)
+
+
+def _is_retired_set(place: _Place, row: bytes, header: Header) -> bool:
+    """Return whether a row lists past validators. The state keeps those, but their keys may be lost or stolen."""
+    epoch = int.from_bytes(place[1])
+    is_past = place[0] == Table.VALIDATORS and epoch < header.epoch
+    return is_past and decode_validators(row, epoch).hash != header.validators_hash
+
+
+def _last_confirming(rows: Mapping[_Place, bytes], claim: Claim) -> _Place | None:
+    return next((place for place, row in reversed([*rows.items()]) if _confirms(place, row, claim)), None)
 
 
 def _confirms(place: _Place, row: bytes, claim: Claim) -> bool:
     if isinstance(claim, DecimalsClaim):
         return Asset.decode(row).decimals == claim.decimals
     if place[0] != Table.LOOKALIKES:
-        return Names(nodes=dict(decode_node_row(*place, row))).find_account(claim.text) == claim.account
+        key = Names(nodes=dict(decode_node_row(*place, row))).find_node(claim.text.strip().removeprefix("node "))
+        return key is not None and account_of_key(key) == claim.account
     if is_reserved_spelling(claim.text):  # The node may have hidden the account or the node that it really means.
         return False
     name, owner = decode_name_row(row)
@@ -114,7 +130,7 @@ async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tupl
     with trio.move_on_after(PROOF_TIMEOUT_S):
         while True:
             try:
-                rows = await _fetch_certified_rows(client, claims, [place for _, place in wanted])
+                header, rows = await _fetch_certified_rows(client, claims, [place for _, place in wanted])
             except P2PLedgerError as error:
                 if error.code not in _CODES_TO_RETRY:
                     raise
@@ -122,6 +138,8 @@ async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tupl
             else:
                 missing = []
                 for (claim, place), row in zip(wanted, rows, strict=True):
+                    if row is not None and _is_retired_set(place, row, header):
+                        raise _unproved_error(client, claim)
                     if row is not None and _confirms(place, row, claim):
                         claims.accept(claim)
                     elif row is not None and isinstance(claim, DecimalsClaim):  # Decimals never change.
@@ -139,7 +157,9 @@ async def _prove_rows(client: SharedReads, claims: Claims, wanted: Sequence[tupl
     raise TimedOut(what, why=why, hint=_HINT)
 
 
-async def _fetch_certified_rows(client: SharedReads, claims: Claims, places: Sequence[_Place]) -> list[bytes | None]:
+async def _fetch_certified_rows(
+    client: SharedReads, claims: Claims, places: Sequence[_Place]
+) -> tuple[Header, list[bytes | None]]:
     if claims.checkpoint is None:
         claims.checkpoint = first_checkpoint(client.genesis, claims.known_headers())
     answer = await client.proofs(places)
@@ -154,7 +174,7 @@ async def _fetch_certified_rows(client: SharedReads, claims: Claims, places: Seq
     except PeerFault as fault:
         fault.where, fault.hint = f"a proof of node {client.node.name}", _HINT
         raise
-    return rows
+    return header, rows
 
 
 def _describe(claim: Claim) -> str:
@@ -167,7 +187,7 @@ def _describe(claim: Claim) -> str:
 def _unproved_error(client: SharedReads, claim: Claim) -> InvalidInput:
     why, hint = "a node has answered falsely, or the asset is not in a certified block yet", _HINT
     if isinstance(claim, NameClaim) and is_reserved_spelling(claim.text):
-        why = "a node has answered falsely, or it is a party that is named like a node or an account"
+        why = "a node has answered falsely, or it is a former validator, or a party named like a node or an account"
         hint = _QUOTES_HINT
     elif isinstance(claim, NameClaim) and claim.is_lei:
         why = "a node has answered falsely, or the party does not have this LEI in a certified block"

@@ -171,7 +171,7 @@ def test_a_seller_that_cannot_pass_on_rights_is_warned_while_it_can_exercise_the
     twin = _start(delay, EXERCISE, ISSUE, *trades)
     assert _count_lots(twin, "rights", time_ms, ["carol"]) == [200]
     [sentence] = _elect_tasks(twin, "carol")
-    assert "200,000,000 are not exercised. If you owe some under an open trade or a repo" in sentence
+    assert "other rights lapse. If you owe some under an open trade or a repo" in sentence
 
 
 def test_a_seller_recovers_the_value_that_it_owes_by_exercising_the_rights():
@@ -179,8 +179,6 @@ def test_a_seller_recovers_the_value_that_it_owes_by_exercising_the_rights():
     twin = _start(STOP, PRICED_EXERCISE, ISSUE, *NETTED_CHAIN)
     assert twin.accepts([PublishValue(account("csdc"), asset_text(ASSETS["rights"]), date(1), "0.07")], when(1, 14))
     cash = _count_lots(twin, "cash", when(7, 19))
-    _exercise(twin, "carol", 197, when(7, 19, 10))
-    assert ["3,000,000 are not exercised" in each for each in _elect_tasks(twin, "carol")] == [True]
     _exercise(twin, "carol", 200, when(7, 19, 20))
     assert _elect_tasks(twin, "carol") == []
     assert _count_lots(twin, "successor", when(12)) == [103, 100 - 3 + 200]

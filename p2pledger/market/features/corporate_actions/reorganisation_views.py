@@ -233,26 +233,13 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
         terms, end_ms = row.terms, elections_end_ms(read.books, action)
         title = f"{kind_of(terms).replace('_', ' ')} of {read.labels.asset(terms.asset)}"
         for account in sorted(accounts) if terms.is_elective and read.block.time_ms < end_ms else ():
-            if account != terms.by and (what := _election_text(read, terms, account)):
-                yield TaskLine("elect", terms.id, account, end_ms, f"{title}: {what}")
+            if [option for option, _, _ in expected_outturns(read, terms, account)] == [0] and account != terms.by:
+                what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
+                if terms.kind is ReorganisationKind.EXERCISE and not terms.default_option:
+                    what += ". If you owe some under an open trade or a repo, you owe their value once they lapse"
+                yield TaskLine("elect", terms.id, account, end_ms, what)
         if terms.by in accounts:
             yield from _funding_tasks(read, row, end_ms)
-
-
-def _election_text(read: Reading, terms: AnnounceReorganisation, account: bytes) -> str:
-    """Describe what an account can still elect; empty if it has made its choice, or holds nothing.
-
-    The task for rights stays after an election of some. A seller may hold others for a buyer, and owes their value.
-    """
-    units = {option: count for option, count, _ in expected_outturns(read, terms, account)}
-    may_lapse = terms.kind is ReorganisationKind.EXERCISE and not terms.default_option
-    if 0 not in units or (len(units) > 1 and not may_lapse):
-        return ""
-    what = f"{terms_text(read, terms)}; {_default_text(terms)}"
-    if not may_lapse:
-        return what
-    warning = "If you owe some under an open trade or a repo, you owe their value once they lapse"
-    return f"{what}. {_units(read, terms.asset, units[0])} are not exercised. {warning}"
 
 
 def _funding_tasks(read: Reading, row: Reorganisation, end_ms: int) -> Iterator[TaskLine]:
