@@ -179,6 +179,8 @@ def test_a_seller_recovers_the_value_that_it_owes_by_exercising_the_rights():
     twin = _start(STOP, PRICED_EXERCISE, ISSUE, *NETTED_CHAIN)
     assert twin.accepts([PublishValue(account("csdc"), asset_text(ASSETS["rights"]), date(1), "0.07")], when(1, 14))
     cash = _count_lots(twin, "cash", when(7, 19))
+    _exercise(twin, "carol", 197, when(7, 19, 10))
+    assert _elect_tasks(twin, "carol") == []
     _exercise(twin, "carol", 200, when(7, 19, 20))
     assert _elect_tasks(twin, "carol") == []
     assert _count_lots(twin, "successor", when(12)) == [103, 100 - 3 + 200]
