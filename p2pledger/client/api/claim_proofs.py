@@ -1,8 +1,11 @@
 """Proves claims (``claims.py``) by Merkle proofs of their rows, under a header that a quorum has finalised.
 
-A party's name or LEI is proved by its row in the table of look-alikes, a node's name by its present seat or its
-admission, and decimals by the asset's row. Only rows that exist are asked for, since a guest may not see the proof of
-an absence. A header certifies the state before its block, so a new row can be proved one block later.
+A party's name or LEI is proved by its row in the table of look-alikes, ``node NAME`` by a seat whose key has not
+retired, and decimals by the asset's row. A reader's admission proves nothing, since it outlasts a replaced key.
+
+Only rows that exist are asked for, since a guest may not see the proof of an absence. So a node's name without
+``node`` cannot be proved: it means the node only if no party has that name.
+A header certifies the state before its block, so a new row can be proved one block later.
 
 The node chooses the header. So a proof shows that an account has had the name, not that it still has it.
 """
@@ -19,9 +22,9 @@ from p2pledger.client.api.names import (
     LEI_KIND,
     PARTY_NAME_KIND,
     decode_name_row,
-    decode_node_row,
-    fetch_node_rows,
+    decode_seats,
     fetch_rows,
+    rows_of_kind,
 )
 from p2pledger.client.api.prefixes import is_reserved_spelling
 from p2pledger.client.api.shared_reads import SharedReads
@@ -63,7 +66,7 @@ async def prove_claims(client: SharedReads, claims: Claims, wanted: Collection[C
                 claims.accept(claim)
             else:
                 names.append(claim)
-    pending = [*places.items(), *await _find_name_rows(client, names, founders)]
+    pending = [*places.items(), *await _find_name_rows(client, names)]
     while pending:
         count = _ROWS_PER_QUERY if client.node.wire_version >= _FIRST_LARGE_WIRE_VERSION else _ROWS_PER_OLD_QUERY
         await _prove_rows(client, claims, pending[:count])
@@ -78,28 +81,21 @@ def _follows_from_text(claim: NameClaim, founders: Names) -> bool:
     )
 
 
-async def _find_name_rows(
-    client: SharedReads, names: Sequence[NameClaim], founders: Names
-) -> list[tuple[Claim, _Place]]:
+async def _find_name_rows(client: SharedReads, names: Sequence[NameClaim]) -> list[tuple[Claim, _Place]]:
     """Return the row that will prove each claim, by the node's newest state. Raises InvalidInput if there is none."""
     keys = {x: name_keys(LEI_KIND if x.is_lei else PARTY_NAME_KIND, x.text) for x in names}
     rows = await fetch_rows(client, int(Table.LOOKALIKES), [key for each in keys.values() for key in each])
     found: list[tuple[Claim, _Place]] = []
-    node_rows: dict[_Place, bytes] | None = None
+    sets: dict[bytes, bytes] = {}
     for claim in names:
         place = _last_confirming({(Table.LOOKALIKES, key): rows[key] for key in keys[claim] if key in rows}, claim)
-        if place is None and _may_name_node(claim, founders):
-            node_rows = node_rows or await fetch_node_rows(client)
-            place = _last_confirming(node_rows, claim)
+        if place is None and not claim.is_lei and claim.text.strip().startswith("node "):
+            sets = sets or await rows_of_kind(client, int(Table.VALIDATORS))
+            place = _last_confirming({(Table.VALIDATORS, key): row for key, row in sets.items()}, claim)
         if place is None:
             raise _unproved_error(client, claim)
         found.append((claim, place))
     return found
-
-
-def _may_name_node(claim: NameClaim, founders: Names) -> bool:
-    """Return whether the text may mean a node's account. A founder's name means the founder, and not its node."""
-    return not claim.is_lei and (claim.text.strip().startswith("node ") or founders.find_account(claim.text) is None)
 
 
 def _is_retired_set(place: _Place, row: bytes, header: Header) -> bool:
@@ -116,8 +112,8 @@ def _last_confirming(rows: Mapping[_Place, bytes], claim: Claim) -> _Place | Non
 def _confirms(place: _Place, row: bytes, claim: Claim) -> bool:
     if isinstance(claim, DecimalsClaim):
         return Asset.decode(row).decimals == claim.decimals
-    if place[0] != Table.LOOKALIKES:
-        key = Names(nodes=dict(decode_node_row(*place, row))).find_node(claim.text.strip().removeprefix("node "))
+    if place[0] == Table.VALIDATORS:
+        key = Names(nodes=dict(decode_seats(row))).find_node(claim.text.strip().removeprefix("node "))
         return key is not None and account_of_key(key) == claim.account
     if is_reserved_spelling(claim.text):  # The node may have hidden the account or the node that it really means.
         return False
@@ -187,10 +183,10 @@ def _describe(claim: Claim) -> str:
 def _unproved_error(client: SharedReads, claim: Claim) -> InvalidInput:
     why, hint = "a node has answered falsely, or the asset is not in a certified block yet", _HINT
     if isinstance(claim, NameClaim) and is_reserved_spelling(claim.text):
-        why = "a node has answered falsely, or it is a former validator, or a party named like a node or an account"
+        why = "a node has answered falsely, or it is a node without a seat, or a party named like a node or an account"
         hint = _QUOTES_HINT
     elif isinstance(claim, NameClaim) and claim.is_lei:
         why = "a node has answered falsely, or the party does not have this LEI in a certified block"
     elif isinstance(claim, NameClaim):
-        why = "a node has answered falsely, or the party is new or was renamed"
+        why = "a node has answered falsely, the party is new or was renamed, or it is a node: write 'node NAME'"
     return InvalidInput(f"node {client.node.name} cannot prove {_describe(claim)}", why=why, hint=hint, code="unproved")

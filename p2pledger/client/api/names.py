@@ -43,28 +43,19 @@ async def all_decimals(client: Queries) -> dict[bytes, int]:
 
 async def fetch_node_names(client: SharedReads) -> dict[bytes, str]:
     """Return the names, by node key, of all past and present validators and of the read-only nodes."""
-    seats, readers = list[tuple[bytes, str]](), list[tuple[bytes, str]]()
-    for (table, key), row in (await fetch_node_rows(client)).items():
-        (seats if table == _VALIDATORS_TABLE else readers).extend(decode_node_row(table, key, row))
-    return node_names(client.genesis.engine, seats, readers)
-
-
-async def fetch_node_rows(client: SharedReads) -> dict[tuple[int, bytes], bytes]:
-    """Return the rows that name nodes, by table and key: the validator sets in their order, and then the readers."""
-    rows = {(_VALIDATORS_TABLE, key): row for key, row in (await rows_of_kind(client, _VALIDATORS_TABLE)).items()}
+    seats = [seat for row in (await rows_of_kind(client, _VALIDATORS_TABLE)).values() for seat in decode_seats(row)]
     try:
-        readers = await rows_of_kind(client, _GOVERNANCE_TABLE, _READERS_PREFIX)
+        rows = await rows_of_kind(client, _GOVERNANCE_TABLE, _READERS_PREFIX)
     except RequestFailed as error:
         if error.code != "not_entitled":
             raise
-        readers = {}  # A guest knows only the validators.
-    return rows | {(_GOVERNANCE_TABLE, key): row for key, row in readers.items()}
+        rows = {}  # A guest knows only the validators.
+    readers = [(key[1:33], _decode_single_field(row).text("name", most=64)) for key, row in rows.items()]
+    return node_names(client.genesis.engine, seats, readers)
 
 
-def decode_node_row(table: int, key: bytes, row: bytes) -> list[tuple[bytes, str]]:
-    """Return the keys and names of the nodes in a row of ``fetch_node_rows``. Raises PeerFault."""
-    if table == _GOVERNANCE_TABLE:
-        return [(key[1:33], _decode_single_field(row).text("name", most=64))]
+def decode_seats(row: bytes) -> list[tuple[bytes, str]]:
+    """Return the node keys and names in the row of a validator set. Raises PeerFault."""
     seats = []
     for values in _decode_single_field(row).array("seats", most=1_024):
         seat = Fields(values, what="seat", count=3)

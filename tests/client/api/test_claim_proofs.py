@@ -35,10 +35,16 @@ async def prove(text, seat):
     return claims.about([account])
 
 
-@pytest.mark.parametrize("prefix", ["node ", ""])
-async def test_only_a_present_validator_is_proved(prefix):
+async def test_only_a_present_validator_is_proved():
     present, retired = SUCCESSORS.members[0], FOUNDERS.members[0]
-    assert await prove(prefix + present.name, present) == set()
+    assert await prove(f"node {present.name}", present) == set()
     for name, seat in (retired.name, retired), (present.name, retired), (present.name, SUCCESSORS.members[1]):
         with pytest.raises(InvalidInput, match="cannot prove"):
-            await prove(prefix + name, seat)
+            await prove(f"node {name}", seat)
+
+
+async def test_a_node_does_not_stand_in_for_a_hidden_party_of_its_name():
+    seat = SUCCESSORS.members[0]
+    with pytest.raises(InvalidInput, match="cannot prove") as refused:
+        await prove(seat.name, seat)
+    assert "write 'node NAME'" in refused.value.why
