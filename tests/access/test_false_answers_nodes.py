@@ -1,5 +1,6 @@
 """An untrusted node cannot redirect a payment to a validator's retired key, or from a member to its validator."""
 
+import socket
 from dataclasses import replace
 
 import pytest
@@ -14,6 +15,7 @@ from tests.access.investors import CASH
 from tests.cli.conftest import p2pledger as p2pledger
 
 EPOCH_BLOCKS = 8
+WITHOUT_GAMMA = {(Table.PARTIES, genesis_account_id("Gamma")): None, name_row("Gamma"): None}
 
 
 def newest_validators(ledger):
@@ -58,5 +60,31 @@ def test_a_node_that_hides_a_member_does_not_send_its_native_money_to_its_valida
             return done.code, done.values["code"]
 
         assert pay("Gamma") == pay("node Gamma") == (1, Reason.INSUFFICIENT_NATIVE)
-        falsify(monkeypatch, {(Table.PARTIES, genesis_account_id("Gamma")): None, name_row("Gamma"): None})
+        falsify(monkeypatch, WITHOUT_GAMMA)
         assert pay("Gamma") == (2, "unproved")
+
+
+@pytest.mark.slow
+def test_a_member_whose_node_is_down_does_not_pay_that_node_by_its_own_name(p2pledger, tmp_path, monkeypatch):
+    own, invitation = tmp_path / "gamma", tmp_path / "network.json"
+    with (
+        sync.Cluster(["CSDC"], seed=7, processes=False, directory=tmp_path / "net") as cluster,
+        socket.socket() as port,
+    ):
+        port.bind(("127.0.0.1", 0))  # Nobody listens at the address of Gamma's node.
+        address = f"127.0.0.1:{port.getsockname()[1]}"
+        for words in (
+            ("node", "invite", invitation, "-d", cluster.directory),
+            ("node", "init", "Gamma", "--role", "bank", "--kind", "reader", "--address", address, "-d", own),
+            ("node", "join", invitation, "-d", own),
+            ("network", "proposal", "make", own / "admission.toml", "--by", "CSDC", "-d", cluster.directory),
+            ("network", "proposal", "vote", 1, "yes", "--by", "CSDC", "-d", cluster.directory),
+            ("network", "proposal", "show", 1, "--wait", "-d", cluster.directory),
+        ):
+            done = p2pledger(*words)
+            assert done.code == 0, done.talk
+        command = "tx", "pay", "Gamma", "Gamma", 1, "--json", "-d", own
+        assert p2pledger(*command).code == 1  # It is signed, and the ledger refuses it.
+        falsify(monkeypatch, WITHOUT_GAMMA)
+        done = p2pledger(*command)
+        assert (done.code, done.values["code"]) == (2, "unproved")

@@ -85,8 +85,7 @@ class RemoteNetwork:
             trusted |= institution.listed_node_keys(named)
         self._claims = Claims(genesis, trusted, partial(_known_headers, self.directory, genesis))
         if card.has_node:  # In a public network, the ledger has no name for it.
-            for text in card.name, f"node {card.name}":
-                self._claims.accept(NameClaim(account_of_key(bytes.fromhex(card.node_key)), text))
+            self._claims.accept(NameClaim(account_of_key(bytes.fromhex(card.node_key)), f"node {card.name}"))
 
     @cached_property
     def names(self) -> Names:
