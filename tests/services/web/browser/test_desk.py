@@ -190,7 +190,7 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
         other.review("resend")
         other.sign()
         assert "B-9" in other.queue("unmatched", 1)
-    closed.advance("10d")
+    closed.fast_forward("10d")
     after = ledger.holdings(THEM)
     assert [after[each] - before[each] for each in (BOND, CASH)] == [60, -5_731]
 
@@ -224,7 +224,7 @@ def test_one_decision_covers_a_days_trades(closed, office):
         ann.review("reject")
         ann.sign()
         assert "0 Approvals" in ann.text(".queues")
-    closed.advance("10d")
+    closed.fast_forward("10d")
     assert ledger.holdings(THEM)[BOND] - before == total - 2 - 3
 
 
