@@ -83,8 +83,9 @@ def test_an_incomplete_import_leaves_no_checkpoint_and_can_be_repeated(tmp_path)
 
 @pytest.mark.slow
 def test_overlapping_calls_do_not_prevent_eviction(tmp_path):
+    """A busy machine lets the cache reach 10 MiB. If the threads do not wait for each other, it passes 30 MiB."""
     states = StateStore(tmp_path, NETWORK, 2**20)
     version = states.adopt(with_rows(100_000))
     copies = [states.save(1, BLOCK, version) for _ in range(3)]
     with ThreadPoolExecutor(3) as pool:
-        assert max(pool.map(lambda copy: max(states.statistics()[0] for _ in export_chunks(copy)), copies)) < 8 * 2**20
+        assert max(pool.map(lambda copy: max(states.statistics()[0] for _ in export_chunks(copy)), copies)) < 16 * 2**20
