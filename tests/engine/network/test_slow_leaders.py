@@ -16,6 +16,8 @@ from p2pledger.primitives.chain.votes import Vote, VoteKind
 from tests.sizes import sized
 
 RATE = sized(3, full=50)
+SLOW_SIGNER_RATE = 3
+"""The trades a second with which a signer that takes 100 ms keeps up."""
 LAN = "[network]\nlatency_ms = 0.5\n"
 
 
@@ -66,8 +68,9 @@ def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason,
     trial, validators = start(spare_cores=spare_cores)
     faulty = validators[3]
     faulty.set_fault(kind, delay_ms)
-    trade(trial, 8)
-    assert trade(trial, 2) < 120
+    rate = SLOW_SIGNER_RATE if kind == "signer" else RATE
+    trade(trial, 8, rate)
+    assert trade(trial, 2, rate) < 120
     assert [(each.is_skipped, each.reason) for each in reports(validators, faulty)] == [(True, reason)] * 3
     assert all(each.missed_turns for each in reports(validators, faulty))
     faulty.set_fault(kind, is_active=False)
@@ -77,11 +80,27 @@ def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason,
 
 
 @pytest.mark.slow
+def test_a_validator_whose_signer_cannot_keep_up_is_skipped_and_catches_up_when_the_quorum_needs_it():
+    trial, validators = start()
+    healthy, _, other, faulty = validators
+    faulty.set_fault("signer", 100)
+    trade(trial, 4, rate=50)
+    assert trade(trial, 1, rate=50) < 120
+    assert all(each.is_skipped for each in reports(validators, faulty))
+    assert healthy.peer.node.final_height - faulty.peer.node.final_height > 100
+    other.set_fault("dead")
+    assert trade(trial, 1, rate=1, origins=1) < 30_000
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "delay_ms"), [("line", 400), ("disk", 100), ("observing", 0)])
 def test_a_skipped_validators_clients_are_served_in_later_epochs_too(kind, delay_ms):
-    trial, validators = start(epoch_blocks=10)
+    """At either rate, an epoch lasts longer than the two round trips that a node needs to follow it."""
+    epoch_blocks = sized(10, full=200)
+    trial, validators = start(epoch_blocks=epoch_blocks)
     validators[3].set_fault(kind, delay_ms)
-    trade(trial, 8)
+    trade(trial, sized(8, full=16))
+    assert validators[0].peer.node.final_height > 3 * epoch_blocks
     trial.network.clients.reverse()
     assert trade(trial, 2, origins=1) < 4 * delay_ms + 120
     assert all(each.is_skipped for each in reports(validators, validators[3]))
