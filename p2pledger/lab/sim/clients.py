@@ -54,6 +54,7 @@ class Client:
     _is_dialling: bool = False
     _is_watching: bool = False
     _request: int = 0
+    _seen_height: int = 0
     _requests: dict[int, tuple[Order, ...]] = field(default_factory=dict)
     _open: dict[bytes, _Standing] = field(default_factory=dict)
 
@@ -134,7 +135,7 @@ class Client:
                 for order, code in zip(orders, codes, strict=True):
                     if code in _KEPT:
                         self._stands(order, f"kept by {self.node.name}")
-                    elif code in _LATER:
+                    elif code in _LATER or (code == Reason.TOO_FAR_AHEAD and self._is_node_behind()):
                         self._stands(order, f"put off by {self.node.name}")
                         later.append(order)
                     else:
@@ -157,6 +158,11 @@ class Client:
                         )
                     )
 
+    def _is_node_behind(self) -> bool:
+        """Return whether the node lacks a block that this client has heard of. The library asks the node for that."""
+        peer = self.node.peer
+        return peer is not None and peer.final_height < self._seen_height
+
     def _submit_again(self, session: int, orders: tuple[Order, ...]) -> None:
         if self._session == session:
             self._submit(tuple(order for order in orders if order.id in self._open))
@@ -169,6 +175,7 @@ class Client:
     def _hear(self, session: int, height: int, name: bytes, code: int, operation: int) -> None:
         node = self.node
         if node.is_honest:
+            self._seen_height = max(self._seen_height, height)
             self.world.evidence.notices.append(
                 Notice(self.world.now_us, node.name, self.name, session, name, height, code, operation)
             )
