@@ -185,6 +185,16 @@ def test_a_side_above_its_cap_may_settle_in_the_block_that_closes_out_its_trade(
     assert not findings(draw_scenario(844_466))
 
 
+@pytest.mark.slow
+def test_a_client_leaves_a_node_that_is_so_far_behind_that_it_refuses_everything():
+    assert not findings(draw_scenario(847_299))
+
+
+@pytest.mark.slow
+def test_an_auction_just_after_a_late_close_does_not_set_the_reference_price():
+    assert not findings(draw_scenario(847_300))
+
+
 def test_a_key_that_will_be_replaced_is_never_the_only_validator():
     scenario = draw_scenario(300_041)
     assert scenario.replaced

@@ -130,6 +130,7 @@ class OrderBook:
         self.take_closing_price()
         if self.phase in SHUT and phase not in SHUT:
             self.last_price = 0
+            self.is_closing &= is_busy  # A trade of the new session is not the closing price of the last one.
         has_collected, self.phase = self.phase in (*CALLS, BookPhase.BATCH), phase
         self.is_closing |= phase in SHUT
         self.was_busy = is_busy or (self.was_busy and phase in CALLS)
