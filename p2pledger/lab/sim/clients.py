@@ -54,9 +54,9 @@ class Client:
     _is_dialling: bool = False
     _is_watching: bool = False
     _request: int = 0
-    _seen_height: int = 0
     _requests: dict[int, tuple[Order, ...]] = field(default_factory=dict)
     _open: dict[bytes, _Standing] = field(default_factory=dict)
+    _seen_height: int = 0
 
     @property
     def node(self) -> Machine:
