@@ -5,10 +5,12 @@ from datetime import timedelta
 from decimal import Decimal
 
 import pytest
+import trio
 
 from p2pledger import Cluster, Draft, asset_id, sync
 from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.reasons import Reason
 from tests.client.confidential.desk import REGULATORS, open_pools
 
 pytestmark = pytest.mark.slow
@@ -156,3 +158,28 @@ async def test_a_read_that_leaves_a_stale_node_does_not_hide_the_loss_either():
             await client.final_height()
         with pytest.raises(ConnectionLost, match=first):
             await client.wait_settled([body.id], 2)
+
+
+async def test_a_resubmission_leaves_a_node_that_is_too_far_behind_to_take_it():
+    async with Cluster(4, seed=11, processes=False, index=False, overrides={"replay_window": 1_020}) as cluster:
+        ledger = await cluster.ledger("broker-5")
+        client, codes, submit = ledger.client, [], ledger.client.submit
+        before = (await ledger.holdings("broker-6"))[CASH]
+        cluster.cut([cluster.nodes[0]])
+        for _ in range(40):
+            await ledger.transfer(**PAYMENT)
+
+        async def submit_and_record(transactions):
+            if not codes:  # The client's node is lost, and the first node in its list answers.
+                codes.append(None)
+                await cluster.kill(name := client.node.name)
+                await cluster.restart(name)
+            submission = await submit(transactions)
+            codes.extend(submission.codes)
+            return submission
+
+        client.submit = submit_and_record
+        with trio.fail_after(40):
+            await ledger.transfer(**PAYMENT)
+        assert Reason.TOO_FAR_AHEAD in codes
+        assert (await ledger.holdings("broker-6"))[CASH] == before + 41 * Decimal("0.25")

@@ -753,8 +753,9 @@ class ReliableSubmitter(Submissions):
                 continue
             again = []
             is_lagging = not is_first
-            if Reason.TOO_FAR_AHEAD in submission.codes and is_first:
+            if Reason.TOO_FAR_AHEAD in submission.codes:
                 await self.fail_over_if_needed(to_submit=True)  # The refusal may rest on an old height.
+            if Reason.TOO_FAR_AHEAD in submission.codes and is_first:
                 standing = await self.standing()
                 is_lagging = (
                     moves != self._failover_count or standing.mark is not None or standing.height < self.seen_height
