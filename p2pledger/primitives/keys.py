@@ -66,6 +66,11 @@ class Keypair:
         """
         return ""
 
+    @property
+    def signing_ms(self) -> int:
+        """How long a node's external signer took for its last signature, in whole milliseconds. 0 for other keys."""
+        return 0
+
     def session_key(self) -> tuple[Keypair, Delegation] | None:
         """Return the key that signs network handshakes in place of this one, and its delegation.
 

@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from pathlib import Path
+from time import perf_counter
 from typing import Final
 
 import trio
@@ -52,6 +53,7 @@ class WatchedSigner(Keypair):
         self._fault = "it has not answered yet"
         self._failed = trio.Event()
         self._renew_at_s = -inf
+        self._signing_ms = 0
         self.request: Callable[[Callable[[], bytes]], bytes] = _sign_with_timeout
         """Runs one of the node's signatures. The server wraps it in a timer."""
 
@@ -62,6 +64,10 @@ class WatchedSigner(Keypair):
     @property
     def trouble(self) -> str:
         return self._fault
+
+    @property
+    def signing_ms(self) -> int:
+        return self._signing_ms
 
     def session_key(self) -> tuple[Keypair, Delegation] | None:
         return self._signer.session_key()
@@ -75,13 +81,16 @@ class WatchedSigner(Keypair):
     def _request_signature(self, sign: Callable[[], bytes], *, may_refuse: bool = False) -> bytes:
         if self.trouble:
             raise SignerFailed("the node's signer is unavailable", why=self.trouble, code="signer_away")
+        began_s = perf_counter()
         try:
-            return self.request(sign)
+            signature = self.request(sign)
         except SignerFailed as error:
             if not (may_refuse and error.code == "signer_refused"):
                 self._record_failure(error)
                 self._failed.set()
             raise
+        self._signing_ms = int(1_000 * (perf_counter() - began_s))
+        return signature
 
     async def start(self, *, needs_session: bool) -> None:
         """Wait a little for the signer. With ``needs_session``, wait until handshakes can be signed."""

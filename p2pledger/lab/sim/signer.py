@@ -29,6 +29,10 @@ class _SignerKeypair(Keypair):
     def trouble(self) -> str:
         return "the simulated signer is away" if self.signer.is_away else ""
 
+    @property
+    def signing_ms(self) -> int:
+        return self.signer.delay_us // 1_000
+
     def sign(self, message: bytes) -> bytes:
         if self.signer.is_away:
             raise SignerFailed(self.trouble)

@@ -16,6 +16,7 @@ from p2pledger.engine.consensus.engine import Proposal
 from p2pledger.primitives.chain.validators import max_faulty_weight
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.keys import Keypair
 from tests.engine.consensus.world import (
     Message,
     Seat,
@@ -154,6 +155,17 @@ def test_early_proposals_and_passed_turns_survive_the_same_schedules() -> None:
         for seat in run_schedule(seed, is_pipelined=True).seats:
             counts += seat.engine.counters if seat.engine else Counter()
     assert all(counts[name] for name in ("early_proposal", "withdrawn_proposal", "followed_pass", "passed_view"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("signing_ms", [3, 100, 900])
+def test_validators_that_pause_for_slow_signers_survive_the_same_schedules(monkeypatch, signing_ms: int) -> None:
+    monkeypatch.setattr(Keypair, "signing_ms", signing_ms)
+    pauses = 0
+    for seed in range(sized(10, full=150)):
+        seats = run_schedule(seed, is_pipelined=seed % 3 == 0).seats
+        pauses += sum(seat.engine.counters["voting_pause"] for seat in seats if seat.engine)
+    assert pauses
 
 
 @pytest.mark.slow

@@ -16,8 +16,6 @@ from p2pledger.primitives.chain.votes import Vote, VoteKind
 from tests.sizes import sized
 
 RATE = sized(3, full=50)
-SLOW_SIGNER_RATE = 3
-"""The trades a second with which a signer that takes 100 ms keeps up."""
 LAN = "[network]\nlatency_ms = 0.5\n"
 
 
@@ -68,9 +66,8 @@ def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason,
     trial, validators = start(spare_cores=spare_cores)
     faulty = validators[3]
     faulty.set_fault(kind, delay_ms)
-    rate = SLOW_SIGNER_RATE if kind == "signer" else RATE
-    trade(trial, 8, rate)
-    assert trade(trial, 2, rate) < 120
+    trade(trial, 8)
+    assert trade(trial, 2) < 120
     assert [(each.is_skipped, each.reason) for each in reports(validators, faulty)] == [(True, reason)] * 3
     assert all(each.missed_turns for each in reports(validators, faulty))
     faulty.set_fault(kind, is_active=False)
@@ -80,16 +77,16 @@ def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason,
 
 
 @pytest.mark.slow
-def test_a_validator_whose_signer_cannot_keep_up_is_skipped_and_catches_up_when_the_quorum_needs_it():
+@pytest.mark.parametrize(("delay_ms", "seconds"), [(100, 15), *sized([], full=[(40, 30), (100, 30), (400, 30)])])
+def test_a_validator_whose_signer_cannot_keep_up_is_ready_when_the_quorum_needs_it(delay_ms, seconds):
+    """If it signed for every view in its backlog, the others would wait for about a minute."""
     trial, validators = start()
     healthy, _, other, faulty = validators
-    faulty.set_fault("signer", 100)
-    trade(trial, 4, rate=50)
-    assert trade(trial, 1, rate=50) < 120
-    assert all(each.is_skipped for each in reports(validators, faulty))
-    assert healthy.peer.node.final_height - faulty.peer.node.final_height > 100
+    faulty.set_fault("signer", delay_ms)
+    trade(trial, seconds, rate=50)
+    assert healthy.peer.node.final_height - faulty.peer.node.final_height < 50
     other.set_fault("dead")
-    assert trade(trial, 1, rate=1, origins=1) < 30_000
+    assert trade(trial, 1, rate=1, origins=1) < 4_000
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 import random
 import threading
+import time
 from collections import defaultdict
 from pathlib import Path
 
@@ -36,6 +37,7 @@ class Flaky(Keypair):
 
     __setattr__ = object.__setattr__
     trouble = ""
+    signing_ms = 0
 
     def __init__(self, key: Keypair) -> None:
         super().__init__(key.public_key, b"")
@@ -187,6 +189,28 @@ def test_a_lost_proposal_is_not_followed_by_another_in_its_view() -> None:
     harness.work()
     assert harness.all(BuildBlock) == []
     assert harness.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, VoteKind.NULLIFY, 1)]
+
+
+def test_a_slow_signers_validator_reads_on_before_it_signs_for_views_that_it_missed() -> None:
+    harness = SimplexHarness(keypair=(key := Flaky(KEYPAIRS[0])))
+    key.signing_ms = 20
+    harness.certify(VoteKind.NOTARISE, 1, FIRST.id)
+    harness.certify(VoteKind.FINALISE, 1, FIRST.id)
+    harness.now_ms = 10
+    harness.certify(VoteKind.NOTARISE, 2, b"2" * 32)  # It does not lengthen the pause.
+    assert key.signed == []
+    assert harness.wait_until(100) == [(60, VoteKind.FINALISE, 2)]
+
+
+async def test_a_watched_signer_knows_how_long_it_takes(tmp_path: Path) -> None:
+    signer = Hanging()
+    signer.session_key_file = tmp_path / "session.key"
+    key = signer_watch.WatchedSigner(signer, tmp_path, bytes(8), lambda level, event, fields: None)
+    signer.answers.set()
+    await key.start(needs_session=True)
+    key.request = lambda sign: time.sleep(0.03) or sign()
+    key.sign(b"m")
+    assert (key.signing_ms >= 30, KEYPAIRS[0].signing_ms) == (True, 0)
 
 
 class Hanging(ExternalSigner):

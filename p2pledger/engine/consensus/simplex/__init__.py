@@ -53,6 +53,11 @@ too, and a nullification no longer shows that. A node that jumped would never vo
 votes more than ``_MAX_PASS_VIEWS`` ahead, so a nullification leads to that many views before it. From there a node
 steps over the nullified views one by one, and ``newest_certificates`` has all that a peer needs for it.
 
+**Slow signers.** [D] A node waits for each signature, so one that signed for every view in its backlog would fall ever
+further behind. A notarisation for which it has not voted shows that the others are ahead. It then stops voting for the
+time of a few signatures, and the finalisations that it reads meanwhile supersede most of the votes that it owed. A key
+in memory takes no time, and so never pauses. The view timeout runs on, and the remaining votes follow each pause.
+
 **Work.** Timers run and messages are resent only while there is work: the node says that it has some, a notarised
 block is not final yet, somebody proposed in this view, or more than f validators want to leave it. Without work the
 engine is silent.

@@ -77,6 +77,8 @@ _MAX_PASS_VIEWS: Final = 64
 """[D] How many views ahead a validator may vote to nullify a passed turn. All validators must use the same number."""
 _PASS_VIEWS: Final = _MAX_PASS_VIEWS // 2
 """[D] How many views ahead a leader passes its turn. Two rounds of messages must fit in, and the others may lag."""
+_SIGNATURES_PER_PAUSE: Final = 3
+"""[D] What a lagging validator signs between two pauses, roughly. So it has half of its time for the backlog."""
 _COLLECTOR_VIEW_OFFSETS: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
 """[D] For each kind of vote, which leaders collect it: 1 means the next view's leader, and 2 the one after."""
 
@@ -133,7 +135,7 @@ class Simplex(Engine):
         self._effects_before_persist: list[Effect] = []
         """The effects that precede this step's ``Persist``."""
         self.counters: Counter[str] = Counter()
-        """Counts of ignored inputs, by reason, and of early proposals and passed turns."""
+        """Counts of ignored inputs, by reason, and of early proposals, passed turns and pauses in voting."""
 
         # The chain: what is final, what proves it, and what is above it.
         own_blocks = [block for block in recovered.blocks if block.header.epoch == self._epoch]
@@ -144,6 +146,8 @@ class Simplex(Engine):
         self._unlinked_certificates: dict[int, Certificate] = {}
         self._to_finalise: list[int] = []
         """The views that were notarised since ``_finalise`` last ran."""
+        self._voting_resumes_ms: int | None = None
+        """[D] When the pause ends in which a validator with a slow signer catches up; None outside such a pause."""
 
         # The neighbouring epochs.
         self._ended = False
@@ -449,12 +453,7 @@ class Simplex(Engine):
         while not self._ended and (
             self._try_end_epoch()
             or self._link_certified_blocks()
-            or self._finalise()
-            or self._propose()
-            or self._notarise()
-            or self._withdraw()
-            or (self.proposes_early and self._propose_early())
-            or (self.passes_turns and self._pass_turn())
+            or (self._voting_resumes_ms is None and self._apply_voting_rule())
         ):
             pass
         if not self._ended:
@@ -465,6 +464,24 @@ class Simplex(Engine):
         # One group of records, ahead of the other messages: earlier than needed does no harm, and it is one
         # write to the disk instead of several.
         return (*ahead, Persist(tuple(records)), *effects) if records else (*ahead, *effects)
+
+    def _apply_voting_rule(self) -> bool:
+        """Apply the first due rule of those that lead to a signature. Return whether there was one."""
+        return (
+            self._finalise()
+            or self._propose()
+            or self._notarise()
+            or self._withdraw()
+            or (self.proposes_early and self._propose_early())
+            or (self.passes_turns and self._pass_turn())
+        )
+
+    def _pause_voting(self) -> None:
+        """[D] Let a slow signer's node read its backlog before it votes again. Only the timer ends the pause."""
+        if self._voting_resumes_ms is None and self._keypair is not None and self._keypair.signing_ms:
+            pause_ms = min(_SIGNATURES_PER_PAUSE * self._keypair.signing_ms, self._timeouts.interval_ms)
+            self._voting_resumes_ms = self._now_ms + pause_ms
+            self.counters["voting_pause"] += 1
 
     # --- restart ----------------------------------------------------------------------------------------------------
 
@@ -774,6 +791,8 @@ class Simplex(Engine):
 
     def _on_timer(self) -> None:
         self._timer_at_ms = None
+        if self._voting_resumes_ms is not None and self._now_ms >= self._voting_resumes_ms:
+            self._voting_resumes_ms = None
         self._forward_due_certificates()
         self._timeouts.end_liveness_check(self._now_ms)
         deadline_ms = self._view_deadline_ms()
@@ -845,6 +864,8 @@ class Simplex(Engine):
                 self._schedule_forwarding(certificate, is_collected=is_collected)
                 self._unlinked_certificates[view] = certificate
                 self._to_finalise.append(view)
+                if self._signer is not None and VoteKind.NOTARISE not in held.own:
+                    self._pause_voting()
                 self._rounds.top_notarised = max(self._rounds.top_notarised, view)
                 if view == self._view and VoteKind.NULLIFY in held.own:
                     # [D] Otherwise a slow network notarises every view just too late, and finalises none.
@@ -1355,7 +1376,7 @@ class Simplex(Engine):
         return self._view_began_ms() + grace_ms
 
     def _set_timer(self) -> None:
-        """Set one timer for the earliest of the view timeout, a resend, forwarding a certificate and an empty block."""
+        """Set one timer for the earliest of the timeout, a resend, a pause's end, forwarding and an empty block."""
         if self._ended:
             self._work_since_ms = None
             if self._timer_at_ms is not None:
@@ -1375,6 +1396,8 @@ class Simplex(Engine):
         times: list[int] = []
         if self._resend_at_ms is not None:
             times.append(self._resend_at_ms)
+        if self._voting_resumes_ms is not None:
+            times.append(self._voting_resumes_ms)
         deadline_ms = self._view_deadline_ms()
         if deadline_ms is not None:
             times.append(deadline_ms)
