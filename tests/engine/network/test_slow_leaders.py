@@ -77,16 +77,22 @@ def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("delay_ms", "seconds"), [(100, 15), *sized([], full=[(40, 30), (100, 30), (400, 30)])])
-def test_a_validator_whose_signer_cannot_keep_up_is_ready_when_the_quorum_needs_it(delay_ms, seconds):
+@pytest.mark.parametrize(
+    ("delay_ms", "seconds", "epoch_blocks"),
+    [(100, 15, 1_000), (400, 30, 10), *sized([], full=[(40, 30, 1_000), (100, 30, 1_000), (400, 30, 1_000)])],
+)
+def test_a_validator_whose_signer_cannot_keep_up_is_ready_when_the_quorum_needs_it(delay_ms, seconds, epoch_blocks):
     """If it signed for every view in its backlog, the others would wait for about a minute."""
-    trial, validators = start()
+    trial, validators = start(epoch_blocks=epoch_blocks)
     healthy, _, other, faulty = validators
     faulty.set_fault("signer", delay_ms)
     trade(trial, seconds, rate=50)
+    if delay_ms == 100:
+        assert trade(trial, 1, rate=50) < 120
+        assert all(each.is_skipped for each in reports(validators, faulty))
     assert healthy.peer.node.final_height - faulty.peer.node.final_height < 50
     other.set_fault("dead")
-    assert trade(trial, 1, rate=1, origins=1) < 4_000
+    assert trade(trial, 1, rate=1, origins=1) < 2_000 + 8 * delay_ms  # Two view timeouts, and a few views.
 
 
 @pytest.mark.slow

@@ -202,6 +202,18 @@ def test_a_slow_signers_validator_reads_on_before_it_signs_for_views_that_it_mis
     assert harness.wait_until(100) == [(60, VoteKind.FINALISE, 2)]
 
 
+@pytest.mark.parametrize("kind", [VoteKind.NOTARISE, VoteKind.FINALISE])
+def test_a_paused_validator_joins_no_passed_turn(kind: VoteKind) -> None:
+    harness = SimplexHarness(keypair=(key := Flaky(KEYPAIRS[0])), allows_passing=True)
+    key.signing_ms = 20
+    harness.certify(kind, 1, FIRST.id)
+    harness.vote(3, VoteKind.NULLIFY, 7)
+    assert key.signed == []
+    harness.wait_until(100)
+    harness.vote(3, VoteKind.NULLIFY, 11)
+    assert harness.voted() == [(VoteKind.NULLIFY, 11)]
+
+
 async def test_a_watched_signer_knows_how_long_it_takes(tmp_path: Path) -> None:
     signer = Hanging()
     signer.session_key_file = tmp_path / "session.key"

@@ -54,9 +54,10 @@ votes more than ``_MAX_PASS_VIEWS`` ahead, so a nullification leads to that many
 steps over the nullified views one by one, and ``newest_certificates`` has all that a peer needs for it.
 
 **Slow signers.** [D] A node waits for each signature, so one that signed for every view in its backlog would fall ever
-further behind. A notarisation for which it has not voted shows that the others are ahead. It then stops voting for the
-time of a few signatures, and the finalisations that it reads meanwhile supersede most of the votes that it owed. A key
-in memory takes no time, and so never pauses. The view timeout runs on, and the remaining votes follow each pause.
+further behind. A block that is certified without its vote shows that the others are ahead. It then stops voting for
+the time of a few signatures, and the finalisations that it reads meanwhile supersede most of the votes that it owed. A
+key in memory takes no time, and so never pauses. The view timeout runs on, and the remaining votes follow each pause.
+Only a turn that is passed during a pause gets no vote: if the quorum needs that one, the view times out.
 
 **Work.** Timers run and messages are resent only while there is work: the node says that it has some, a notarised
 block is not final yet, somebody proposed in this view, or more than f validators want to leave it. Without work the

@@ -391,6 +391,7 @@ class Simplex(Engine):
         successor.round_trip_ms, successor.proposes_early = self.round_trip_ms, self.proposes_early
         successor._early_from_view = self._early_from_view
         successor.detours = self.detours
+        successor._voting_resumes_ms = self._voting_resumes_ms
         successor._buffered_inputs = self._early_messages.drain()
         return successor
 
@@ -478,7 +479,7 @@ class Simplex(Engine):
 
     def _pause_voting(self) -> None:
         """[D] Let a slow signer's node read its backlog before it votes again. Only the timer ends the pause."""
-        if self._voting_resumes_ms is None and self._keypair is not None and self._keypair.signing_ms:
+        if self._keypair and self._keypair.signing_ms and self.is_voting and self._voting_resumes_ms is None:
             pause_ms = min(_SIGNATURES_PER_PAUSE * self._keypair.signing_ms, self._timeouts.interval_ms)
             self._voting_resumes_ms = self._now_ms + pause_ms
             self.counters["voting_pause"] += 1
@@ -781,6 +782,7 @@ class Simplex(Engine):
             self._rounds.drop_up_to(ref.view)
         self._drop_unlinked(ref.view)
         if self._view <= ref.view:
+            self._pause_voting()
             self._enter_view(ref.view + 1)
 
     def _on_work_changed(self, has_work: bool) -> None:
@@ -836,6 +838,9 @@ class Simplex(Engine):
         known = self._rounds.get(view)
         if known is not None:
             self._out.extend(known.tally.add_certificate(certificate))
+        has_voted = known is not None and VoteKind.NOTARISE in known.own
+        if view >= self._view and kind is not VoteKind.NULLIFY and not has_voted:
+            self._pause_voting()
         is_collected = sender in self._collectors
         if self._announces and not sender:
             if self._signer in [self._validators.leader(view + later) for later in _COLLECTOR_VIEW_OFFSETS[kind]]:
@@ -864,8 +869,6 @@ class Simplex(Engine):
                 self._schedule_forwarding(certificate, is_collected=is_collected)
                 self._unlinked_certificates[view] = certificate
                 self._to_finalise.append(view)
-                if self._signer is not None and VoteKind.NOTARISE not in held.own:
-                    self._pause_voting()
                 self._rounds.top_notarised = max(self._rounds.top_notarised, view)
                 if view == self._view and VoteKind.NULLIFY in held.own:
                     # [D] Otherwise a slow network notarises every view just too late, and finalises none.
@@ -1062,7 +1065,7 @@ class Simplex(Engine):
         if self.allows_passing and self._view < vote.view <= self._view + _MAX_PASS_VIEWS:
             held.is_withdrawn, found = held.tally.verify_vote(VoteKind.NULLIFY, vote.signer)
             self._out.extend(found)
-            if held.is_withdrawn and VoteKind.NULLIFY not in held.certificates:
+            if held.is_withdrawn and VoteKind.NULLIFY not in held.certificates and self._voting_resumes_ms is None:
                 self.counters["followed_pass"] += 1
                 self._nullify(vote.view)
 
