@@ -33,7 +33,7 @@ from p2pledger.primitives.schema.forms import (
     within,
 )
 
-RELEASED = 8
+RELEASED = 9
 PINNED = Path(__file__).with_name("released_schemas.txt")
 
 
