@@ -15,7 +15,7 @@ from __future__ import annotations
 from enum import Enum, unique
 from typing import Final
 
-RULES_VERSIONS: Final = (1, 3, 4, 5, 6, 7, 8, 9)
+RULES_VERSIONS: Final = (1, 3, 4, 5, 6, 7, 8, 9, 10)
 """The rules versions that this release can execute, ascending. Published test vectors use 2 as an unknown version."""
 FIRST_RULES: Final = RULES_VERSIONS[0]
 """The rules version of every genesis that names none."""
