@@ -52,7 +52,7 @@ __all__ = [
     "hello_message",
 ]
 
-WIRE_VERSIONS: Final = (5, 4, 3, 2, 1)
+WIRE_VERSIONS: Final = (6, 5, 4, 3, 2, 1)
 """The supported wire versions, the preferred one first."""
 _MAX_WIRE_VERSIONS: Final = 32
 _MAX_NAME_BYTES: Final = 64

@@ -13,7 +13,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses.queries import BatchAnswer, BlockAnswer, TransactionsAnswer
 
-_LAST_READABLE_RULES: Final = {1: 7, 2: 7, 3: 7, 4: 8}
+_LAST_READABLE_RULES: Final = {1: 7, 2: 7, 3: 7, 4: 8, 5: 9}
 """By earlier wire version, the last rules version whose transactions its clients may be sent."""
 
 

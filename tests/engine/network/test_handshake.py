@@ -72,7 +72,7 @@ def test_the_handshake_carries_the_role(role: int) -> None:
 @pytest.mark.parametrize(
     ("changes", "code"),
     [
-        ({"wire_versions": (6, 7)}, "unknown_wire_version"),
+        ({"wire_versions": (7, 8)}, "unknown_wire_version"),
         ({"wire_versions": ()}, "unknown_wire_version"),
         ({"network_id": bytes(8)}, "wrong_network"),
         ({"genesis_hash": GENESIS[:8] + bytes(24)}, "wrong_genesis"),
@@ -85,7 +85,7 @@ def test_strangers_are_refused_with_a_reason(changes: dict[str, object], code: s
 
 
 def test_a_newer_node_with_a_compatible_version_is_accepted() -> None:
-    assert at_bob().receive(hello_of(ALICE, wire_versions=(6, 5))) == Accept(5).encode()
+    assert at_bob().receive(hello_of(ALICE, wire_versions=(7, 6))) == Accept(6).encode()
 
 
 def test_an_older_node_is_known_by_its_version() -> None:
