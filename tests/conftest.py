@@ -153,6 +153,14 @@ def no_decimal_context() -> Iterator[None]:
 
 
 @pytest.fixture
+def no_umask() -> Iterator[None]:
+    """Let files have the whole mode with which they are created."""
+    before = os.umask(0)
+    yield
+    os.umask(before)
+
+
+@pytest.fixture
 def one_core() -> Iterator[None]:
     """Keeps the test and its processes on one core. Miners take every core they get, and starve the other tests."""
     cores = os.sched_getaffinity(0)

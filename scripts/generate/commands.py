@@ -48,6 +48,10 @@ Such a command spells some options more plainly than the fields of its operation
 A final transaction may not have its whole effect yet, as when only one side has cancelled a trade. The command then
 prints `waits for ...`, and has the same phrases in the JSON field `waits_for`. Its exit code is still 0.
 
+Files that can hold business data, such as exports, proofs, messages and drafts, are private: mode 600, in new folders
+of mode 700. To share them with a group, write them into a set-group-ID folder (`chmod 2750`).
+The library does the same.
+
 An amount such as `'150 units'` counts the asset's smallest units.
 
 Wherever an identifier is expected, a unique prefix will do: 4 hexadecimal digits or more, 8 for a node's key and 12 for

@@ -184,12 +184,12 @@ def pay(
     \b
     Example: p2pledger money rscoin pay ICBC broker-1 CNY@PBOC 12.50 --once invoice-7
     """
-    from p2pledger.engine.storage.files import write_durably
+    from p2pledger.engine.storage.files import write_output
 
     paid = _with_wallet(who, asset, common, folder, lambda wallet: wallet.pay(payee, amount, once=once), key)
     path = (folder or common.directory / "rscoin") / f"{paid.id[:16]}.receipt"
     if paid.receipt:
-        write_durably(path, paid.receipt)
+        write_output(path, paid.receipt)
     text = str(path) if paid.receipt else "paid in an earlier period; the payee needs no receipt"
     _report("pay", {"payment": paid.id, "receipt": str(path) if paid.receipt else ""}, text, common.as_json)
 

@@ -82,7 +82,7 @@ def trail(
 
 def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
     """Write the proof file atomically, after verifying it as its receiver would."""
-    from p2pledger.engine.storage.files import sync_directory
+    from p2pledger.engine.storage.files import open_output, sync_directory
     from p2pledger.oversight.reports.period import reading_at
     from p2pledger.oversight.reports.trail.proof import (
         check_trail,
@@ -105,7 +105,7 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
         say(f"the proof ends at height {subject.last_height}, before its retirement: see 'p2pledger proof record'")
     read, after = proved_period(past, read, subject, source.after)
     try:
-        with partial.open("w+b") as file:
+        with open_output(partial) as file:
             write_records(file, records_of(past, read, subject, after))
             file.flush()
             system.sync_file(file.fileno())

@@ -49,7 +49,7 @@ def _hash_document(document: Path | None) -> bytes:
 
 async def with_text(client: Queries, operation: _Agreeing, path: Path | None, document: Path | None) -> _Agreeing:
     """Write the text of an ``agree_contract`` or ``agree_margin``, and return the operation with its hash."""
-    from p2pledger.engine.storage.files import read_input, write_durably
+    from p2pledger.engine.storage.files import read_input, write_new_outputs
     from p2pledger.oversight.contract_texts import build_text
     from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
 
@@ -60,7 +60,7 @@ async def with_text(client: Queries, operation: _Agreeing, path: Path | None, do
         raise InvalidInput("--write-text and --text-hash exclude each other", hint="Leave one out", code="usage")
     built = await build_text(client, operation, _hash_document(document))
     try:
-        write_durably(path, built.text.encode(), fresh=True)
+        write_new_outputs({path: built.text.encode()})
     except FileExistsError:
         if read_input(path) != built.text.encode():  # It may be the only copy of a signed text.
             raise InvalidInput(f"{path} exists, with another text", hint="Name a new file", code="usage") from None

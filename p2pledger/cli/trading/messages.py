@@ -315,12 +315,12 @@ def write_example(
 
 
 def _write(data: bytes, out: Path | None) -> None:
-    from p2pledger.engine.storage.files import write_durably
+    from p2pledger.engine.storage.files import write_output
 
     if out is not None:
         if not out.parent.is_dir() or (out.exists() and not out.is_file()):
             raise InvalidInput(f"{out} cannot be written", hint="Name a file in a folder that exists", code="no_file")
-        write_durably(out, data)
+        write_output(out, data)
     elif sys.stdout.isatty():  # A message from outside must not command a terminal.
         print(*map(escape_invisible, data.decode(errors="replace").expandtabs().splitlines()), sep="\n")
     else:

@@ -23,7 +23,7 @@ from p2pledger.client.access.node_selection import other_endpoints
 from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, RequestFailed
 from p2pledger.client.api.posted import verified_operations
 from p2pledger.engine.directory.signed_files import parse_hex
-from p2pledger.engine.storage.files import write_durably
+from p2pledger.engine.storage.files import make_output_folder, write_output
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
@@ -49,9 +49,9 @@ class Invitation:
 
     def save(self, path: Path, network: NetworkFile) -> None:
         values = {"name": self.name, "account": self.account.hex(), "draft": self.draft.hex()}
-        path.parent.mkdir(exist_ok=True)
+        make_output_folder(path.parent)
         text = json.dumps({_FIELD: values, **parse_json(network.encode())}, indent=2)
-        write_durably(path, f"{text}\n".encode())
+        write_output(path, f"{text}\n".encode())
 
     @classmethod
     def load(cls, path: Path) -> Invitation | None:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.storage.files import write_durably
+from p2pledger.engine.storage.files import write_output
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -229,9 +229,9 @@ class Draft:
         return cls(transaction, asked, signatures, names, posted=posted)
 
     def save(self, path: str | Path) -> None:
-        """Write the file atomically, replacing an existing one."""
+        """Write the file atomically, replacing an existing one. Only its owner can read it."""
         try:
-            write_durably(Path(path), self.encode())
+            write_output(Path(path), self.encode())
         except OSError as error:
             why = error.strerror or str(error)
             raise InvalidInput("the draft cannot be written", where=str(path), why=why, code="file_system") from None

@@ -2,6 +2,10 @@
 
 Data are durable only after the file is synced. A created, replaced or removed name is durable only after its folder is
 synced. So all such files must be written through this module.
+
+An *output* is a file that a user asks for, such as an export, a proof, a message or a draft. It may hold anybody's
+books, so it is private from its creation on. The one way to share outputs is a set-group-ID folder, whose group gets
+the access to them that it has to the folder.
 """
 
 from __future__ import annotations
@@ -26,7 +30,6 @@ __all__ = ["remove_durably", "sync_directory", "write_durably"]
 BATCH_FILE_PREFIX: Final = "chain.db-batches-"
 VOTES_FILE: Final = "votes.db"
 """A node's database of votes. Clients need the name to mark a directory as the original."""
-_OUTPUT_MODE: Final = 0o666
 _IRREPLACEABLE_ERRORS: Final = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.ENAMETOOLONG)
 
 
@@ -102,35 +105,58 @@ def write_durably(path: Path, data: bytes, *, mode: int = 0o644, fresh: bool = F
     sync_directory(path.parent)
 
 
-def write_output(path: Path, data: bytes) -> None:
-    """Write a file that the user has named. An interruption leaves the old file or the new one, never a part.
+def _group_access(path: Path) -> int:
+    """Return the permission bits that the folder's group gets for a new file or folder."""
+    folder_mode = path.absolute().parent.stat().st_mode
+    return folder_mode & stat.S_IRWXG if folder_mode & stat.S_ISGID else 0
 
-    Links are followed, and a replaced file keeps its mode. A pipe, a device, or a file whose folder refuses the
-    replacement is written in place.
+
+def output_mode(path: Path) -> int:
+    """Return the mode for a new output file, as in open(2). Its folder must exist."""
+    return 0o600 | (_group_access(path) & ~stat.S_IXGRP)
+
+
+def make_output_folder(folder: Path) -> None:
+    """Create a private folder for outputs, and its missing parents. Existing ones stay as they are."""
+    for each in (*reversed(folder.parents), folder):
+        if not each.is_dir():
+            each.mkdir(mode=0o700 | _group_access(each), exist_ok=True)
+
+
+def open_output(path: Path) -> IO[bytes]:
+    """Create a private file, for an output that is written in parts. A file of that name is deleted first."""
+    path.unlink(missing_ok=True)  # It would keep its mode, and whoever has it open could go on reading.
+    return os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, output_mode(path)), "w+b")
+
+
+def write_output(path: Path, data: bytes) -> None:
+    """Write a private file that the user has named. An interruption leaves the old file or the new one, never a part.
+
+    Links are followed. A pipe, a device, or a file whose folder refuses the replacement is written in place.
     """
     is_stream = path.absolute().parent in system.DEVICE_FOLDERS or (path.exists() and not path.is_file())
     if not is_stream and (not path.exists() or os.access(path, os.W_OK)):
         try:
-            old_mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else None
-            write_durably(Path(os.path.realpath(path)), data, mode=_OUTPUT_MODE if old_mode is None else old_mode)
-            if old_mode is not None:
-                with suppress(OSError):
-                    path.chmod(old_mode)  # The umask may have narrowed it.
+            target = Path(os.path.realpath(path))
+            write_durably(target, data, mode=output_mode(target))
             return
         except OSError as error:
             if error.errno not in _IRREPLACEABLE_ERRORS:
                 error.filename = str(path)
                 raise
-    path.write_bytes(data)
+    with os.fdopen(
+        os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, output_mode(path)), "wb"
+    ) as file:
+        file.write(data)
 
 
 def write_new_outputs(files: Mapping[Path, bytes]) -> None:
-    """Create these files atomically, and remove them all after an error or an interruption. None may exist."""
+    """Create these private files atomically, and remove them all after an error or interruption. None may exist."""
     written = []
     try:
         for path, data in files.items():
             with defer_interruption():
-                write_durably(path, data, mode=_OUTPUT_MODE, fresh=True)
+                write_durably(path, data, mode=output_mode(path), fresh=True)
                 written.append(path)
     except BaseException as error:
         if isinstance(error, OSError):

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
+
+from p2pledger.engine.storage.files import output_mode
 
 _LOCK_TIMEOUT_S: Final = 60
 _IDENTIFY: Final = """
@@ -30,11 +33,14 @@ class StoreSchema:
 def open_service_store(
     path: Path | str, schema: StoreSchema, format_error: Callable[[int], Exception], *, create: bool = True
 ) -> sqlite3.Connection:
-    """Open a file in autocommit mode, and create or migrate its tables atomically. Commits are durable.
+    """Open a private file in autocommit mode, and create or migrate its tables atomically. Commits are durable.
 
     Raises ``format_error(version)``, before anything is written, for a newer or foreign file, and without ``create``
     for an empty one. Otherwise raises sqlite3.Error.
     """
+    if create and isinstance(path, Path):
+        with suppress(OSError):  # It exists, or SQLite reports the fault. Its journals get the file's mode.
+            path.touch(output_mode(path), exist_ok=False)
     db = sqlite3.connect(path, isolation_level=None, timeout=_LOCK_TIMEOUT_S)
     try:
         [(application_id, version, is_empty)] = db.execute(_IDENTIFY).fetchall()

@@ -20,7 +20,7 @@ import pyarrow
 import pyarrow.fs
 
 from p2pledger.engine import system
-from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.files import make_output_folder, open_output, sync_directory
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 _SECRETS: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
@@ -79,7 +79,7 @@ class Destination:
         source.seek(0)
         with self._request():
             self._make_parent(target)
-            with self._files.open_output_stream(target, compression=None) as file:
+            with self._create(target) as file:
                 shutil.copyfileobj(source, file, _COPY_BYTES)
             if self._files.get_file_info(target).size != size:
                 raise OSError(f"{path} was not uploaded completely")
@@ -102,8 +102,16 @@ class Destination:
         with self._request(), suppress(FileNotFoundError):
             self._files.delete_file(f"{self._root}/{path}")
 
+    def _create(self, target: str) -> IO[bytes]:
+        if self._is_local:
+            return open_output(Path(target))
+        file: IO[bytes] = self._files.open_output_stream(target, compression=None)
+        return file
+
     def _make_parent(self, target: str) -> None:
-        if self._files.type_name != "s3":  # A bucket has no folders.
+        if self._is_local:
+            make_output_folder(Path(target).parent)
+        elif self._files.type_name != "s3":  # A bucket has no folders.
             self._files.create_dir(dirname(target))
 
     @contextmanager

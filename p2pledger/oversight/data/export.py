@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from p2pledger.engine import system
-from p2pledger.engine.storage.files import read_bounded, sync_directory, write_durably
+from p2pledger.engine.storage.files import make_output_folder, open_output, read_bounded, sync_directory, write_output
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data import formats
 from p2pledger.oversight.data.columns import SCHEMA_VERSION, Row
@@ -159,7 +159,7 @@ def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[t
     if table.name == "ledger":
         source = _up_to_a_finalisation(source)
     folder = out / table.name
-    folder.mkdir(parents=True, exist_ok=True)
+    make_output_folder(folder)
     with _locked(folder):
         _claim(source, table, out)
         there = parts_in(out, table, form) if table.spans_blocks else []
@@ -207,7 +207,7 @@ def whole_file(path: Path) -> Iterator[IO[bytes]]:
     """Write a file atomically: it gets its name only when all of it is on disk."""
     partial = path.with_name(f"_{path.name}.partial")
     try:
-        with partial.open("wb") as file:
+        with open_output(partial) as file:
             yield file
             file.flush()
             system.sync_file(file.fileno())
@@ -269,4 +269,4 @@ def _claim(source: Source, table: DataTable, out: Path) -> None:
             raise InvalidInput(what, where=str(folder), why=differences[0], hint=_ELSEWHERE, code="other_export")
         if found.height >= wanted.height:
             return
-    write_durably(folder / MANIFEST_FILE, json.dumps(asdict(wanted), indent=2).encode() + b"\n")
+    write_output(folder / MANIFEST_FILE, json.dumps(asdict(wanted), indent=2).encode() + b"\n")

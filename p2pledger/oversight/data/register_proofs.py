@@ -26,6 +26,7 @@ from p2pledger.engine.ledger.finality import (
     check_finality,
 )
 from p2pledger.engine.ledger.tables import Holding, Party, Table
+from p2pledger.engine.storage.files import make_output_folder
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -58,7 +59,7 @@ def write_proofs(source: Source, part: Part) -> None:
     This re-executes the chain up to its height, since a node keeps only its newest state trees.
     """
     state, finality = _certified_state(source)
-    proofs_path(part).parent.mkdir(exist_ok=True)
+    make_output_folder(proofs_path(part).parent)
     with whole_file(proofs_path(part)) as file:
         _put(file, (1, finality.encode(), source.block(part.last).encode()))
         before = b""

@@ -105,7 +105,6 @@ def open_store(directory: Path, owner: bytes) -> Iterator[sqlite3.Connection]:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             resources.callback(DirectoryLock(directory, "a keeper's service").release)
-            (directory / FILE).touch(0o600)
             too_new = BadConfiguration("the keeper's store was written by a newer version", where=str(directory))
             db = open_service_store(directory / FILE, _SCHEMA, lambda _: too_new)
             resources.callback(db.close)

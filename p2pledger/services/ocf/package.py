@@ -21,7 +21,7 @@ from hashlib import md5
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from p2pledger.engine.storage.files import read_bounded, read_stream, write_durably, write_new_outputs
+from p2pledger.engine.storage.files import make_output_folder, read_bounded, read_stream, write_new_outputs
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.primitives.text.display import escape_invisible
@@ -368,8 +368,8 @@ def write_files(files: Mapping[str, bytes], path: Path) -> None:
             with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
                 for name, data in files.items():
                     archive.writestr(name, data)
-            return write_durably(path, buffer.getvalue())
-        path.mkdir(parents=True, exist_ok=True)
+            return write_new_outputs({path: buffer.getvalue()})
+        make_output_folder(path)
         write_new_outputs({path / name: data for name, data in files.items()})
     except OSError as error:
         raise InvalidInput(f"{path} cannot be written", why=error.strerror or "", code="file_system") from None

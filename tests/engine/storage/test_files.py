@@ -3,12 +3,14 @@
 import os
 import re
 import signal
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from p2pledger.engine import system
-from p2pledger.engine.storage.files import write_new_outputs, write_output
+from p2pledger.engine.storage.files import make_output_folder, open_output, write_new_outputs, write_output
+from p2pledger.engine.storage.service_stores import StoreSchema, open_service_store
 from tests.source.modules import PACKAGE
 
 
@@ -20,12 +22,27 @@ def test_an_interrupted_output_leaves_the_old_file(tmp_path, monkeypatch):
     assert [each.read_bytes() for each in tmp_path.iterdir()] == [b"old"]
 
 
-def test_an_output_keeps_its_link_and_its_mode(tmp_path):
+def test_a_replaced_output_keeps_its_link_and_becomes_private(tmp_path):
     (target := tmp_path / "proof").touch()
-    target.chmod(0o660)
+    target.chmod(0o664)
     (link := tmp_path / "latest").symlink_to(target)
     write_output(link, b"new")
-    assert (link.is_symlink(), target.read_bytes(), target.stat().st_mode & 0o777) == (True, b"new", 0o660)
+    assert (link.is_symlink(), target.read_bytes(), target.stat().st_mode & 0o777) == (True, b"new", 0o600)
+
+
+@pytest.mark.parametrize(
+    ("parent", "folder", "file"), [(0o777, 0o700, 0o600), (0o2755, 0o750, 0o640), (0o2770, 0o770, 0o660)]
+)
+def test_outputs_are_shared_only_with_the_group_of_a_set_group_id_folder(tmp_path, no_umask, parent, folder, file):
+    tmp_path.chmod(parent)
+    make_output_folder(inner := tmp_path / "books" / "2031")
+    write_output(inner / "proof", b"")
+    write_new_outputs({inner / "text": b""})
+    open_output(inner / "table").close()
+    schema = StoreSchema(1, "CREATE TABLE findings (text);")
+    with closing(open_service_store(inner / "list.db", schema, ValueError)):
+        modes = {(each.is_dir(), each.stat().st_mode & 0o777) for each in tmp_path.rglob("*")}
+    assert modes == {(True, folder), (False, file)}
 
 
 def test_a_pipe_and_an_open_file_are_written_in_place(tmp_path):

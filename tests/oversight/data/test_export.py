@@ -76,6 +76,19 @@ def test_all_formats_have_the_same_rows_and_the_types_that_dry_prints(run: Comma
 
 
 @pytest.mark.slow
+def test_everything_that_commands_write_about_the_books_is_private(p2pledger, run, market, no_umask) -> None:
+    for words in (
+        ("report", "export", "register", "--proofs"),
+        ("report", "export", "movements", "--format", "csv", "--out", "deep/below"),
+        ("report", "export", "blocks", "--follow", "--once", "--no-hold", "--out", "followed"),
+    ):
+        assert (done := p2pledger(*words, "--directory", market)).code == 0, done.talk
+    assert p2pledger("message", "example", "--out", "sell.xml").code == 0
+    modes = {str(each): each.stat().st_mode & 0o777 for each in Path().rglob("*")}
+    assert {"export/register", "deep/below/movements", "followed/blocks", "sell.xml"} < modes.keys()
+    assert {name: mode for name, mode in modes.items() if mode & 0o077} == {}
+
+
 def test_the_largest_and_the_smallest_amounts_are_exact(run: Command) -> None:
     run("register")
     assert {(row["asset"], row["total"]) for row in read("register") if row["asset"] in (FINE, HUGE)} == {
