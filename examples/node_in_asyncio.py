@@ -22,7 +22,6 @@ async def main(directory: str) -> None:
         aio.run_node(directory, member="broker-1") as node,
         await asyncio.start_server(partial(pay, node), "127.0.0.1", 0) as service,
     ):
-        await node.ledger.client.use_strict_once()
         print(f"node {node.name} listens on {node.address} and is {(await node.status()).state}")
         # A real service would now await service.serve_forever(). This one is its own client.
         reader, writer = await asyncio.open_connection(*service.sockets[0].getsockname())

@@ -32,6 +32,7 @@ from p2pledger.client.api import ledger as api
 from p2pledger.client.api.client import Outcome, ProgressUpdate
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.services.wrappers.bridge import bridge_of, require_real_threads
@@ -410,7 +411,7 @@ class Replica(_Awaited["replica.Replica[_Machine]"], Generic[_Machine]):
         return self.blocking.status()
 
     async def submit(
-        self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = 60.0
+        self, data: bytes, *, once: str = NO_KEY, pay: Payment | None = None, timeout_s: float = 60.0
     ) -> bytes:
         """Append an entry, and return the result of ``apply``."""
         return await self.run_trio(self.inner.submit, data, once=once, pay=pay, timeout_s=timeout_s)

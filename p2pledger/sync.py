@@ -37,6 +37,7 @@ from p2pledger.client.api import ledger as api
 from p2pledger.client.api.client import Outcome, ProgressUpdate
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import defer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
@@ -573,7 +574,7 @@ class Replica(Blocking["replica.Replica[_Machine]"], Generic[_Machine]):
             raise forked_error()
         return self.inner.status()
 
-    def submit(self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = 60.0) -> bytes:
+    def submit(self, data: bytes, *, once: str = NO_KEY, pay: Payment | None = None, timeout_s: float = 60.0) -> bytes:
         """Append an entry, and return the result of ``apply``."""
         return self.run_trio(self.inner.submit, data, once=once, pay=pay, timeout_s=timeout_s)
 

@@ -34,7 +34,7 @@ class Connection:
     async def ledger(self) -> aio.Ledger:
         async with self._lock:
             if self._ledger is None:
-                connecting = aio.connect(DIRECTORY, member=PAYER, strict_once=True)
+                connecting = aio.connect(DIRECTORY, member=PAYER)
                 self._ledger = await self._opened.enter_async_context(connecting)
             return self._ledger
 

@@ -15,7 +15,7 @@ PAYER, MONEY = "broker-1", "CNY@ICBC"
 CALLER_ERRORS = {"bad_amount", "bad_field", "unknown_account", "name_reused"}
 
 app = Flask(__name__)
-ledger = sync.connect(DIRECTORY, member=PAYER, strict_once=True)  # Each forked worker connects again by itself.
+ledger = sync.connect(DIRECTORY, member=PAYER)  # Each forked worker connects again by itself.
 
 
 @app.put("/payments/<invoice>")

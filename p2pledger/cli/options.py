@@ -20,6 +20,7 @@ from typing import Annotated, Any, TypeVar, get_args, get_origin, get_type_hints
 
 import typer
 
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["DirectoryOption", "InstitutionOption", "JsonOption", "NodeOption"]
@@ -78,6 +79,22 @@ ReadyFdOption = Annotated[int, typer.Option("--ready-fd", min=-1, max=2**31 - 1,
 SecurityArgument = Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CND100000017@CSDC.")]
 SignerArgument = Annotated[str, typer.Argument(metavar="WHO", help="The party or account that signs.")]
 SignerOption = Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member that signs.")]
+
+
+def _mark_absent_key(context: typer.Context, key: str) -> str:
+    source = context.get_parameter_source("once")
+    return NO_KEY if source is None or source.name == "DEFAULT" else key
+
+
+KeyOption = Annotated[
+    str,
+    typer.Option(
+        "--once",
+        metavar="KEY",
+        help="An idempotency key: repeating the command has no second effect.",
+        callback=_mark_absent_key,
+    ),
+]
 
 DEFAULT_DIRECTORY = Path("p2pledger-cluster")
 

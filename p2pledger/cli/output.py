@@ -25,6 +25,7 @@ from p2pledger.cli.layout import AFTER_REFUSAL, AFTER_USED_IDENTIFIER
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
 from p2pledger.client.api.references import TYPED_ARGUMENTS
+from p2pledger.primitives.chain.idempotency import require_key
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, leaf_exceptions
 
 if TYPE_CHECKING:
@@ -279,6 +280,7 @@ def command(function: Callable[..., Result]) -> Callable[..., Result]:
                 for name, value in kwargs.items():
                     for item in value if isinstance(value, list) else (value,):
                         _check_number(name, item)
+                require_key(kwargs.get("once"))
                 return function(*args, **kwargs)
             except BaseException as error:
                 _leave(error, as_json=bool(kwargs.get("as_json")))

@@ -87,7 +87,7 @@ def test_the_table_of_finished_keys_is_bounded(cluster, monkeypatch):
 @pytest.mark.slow
 def test_a_connection_that_missed_a_restore_pays_again(cluster):
     opened, opening = cluster.snapshot(), cluster.ledger().holdings("broker-2")[CASH]
-    with sync.connect(cluster.directory, strict_once=True) as service:
+    with sync.connect(cluster.directory) as service:
         for amount in 5, 5:
             cluster.restore(opened)
             service.transfer(*PAYMENT, amount, once="INV-1").check()

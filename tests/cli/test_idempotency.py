@@ -71,34 +71,29 @@ def test_spellings_and_commands_share_a_key(cluster, run):
     assert [cluster.ledger().find_outcome(who, "S-1") for who in ("broker-1", "broker-2")] == [first, None]
 
 
-def test_other_arguments_are_refused_only_on_request(cluster):
+def test_another_connection_cannot_use_a_key_for_other_arguments(cluster):
     first = cluster.ledger().transfer("broker-1", "broker-2", BOND, 1, once="O-1")
-    with sync.connect(cluster.directory, strict_once=True) as strict:
+    with sync.connect(cluster.directory) as other:
         with pytest.raises(InvalidInput, match="already used"):
-            strict.transfer("broker-1", "broker-2", BOND, 2, once="O-1")
-        assert strict.each_of([transfer_call(amount=3, once="O-1")])[0].reason is Reason.KEY_REUSED
-        assert strict.transfer("broker-1", "broker-2", BOND, 1, once="O-1") == first
-    assert twice(cluster, lambda ledger: ledger.transfer("broker-1", "broker-2", BOND, 2, once="O-1")) != first
+            other.transfer("broker-1", "broker-2", BOND, 1, once="O-1", reference="second try")
+        assert other.each_of([transfer_call(amount=3, once="O-1")])[0].reason is Reason.KEY_REUSED
+        assert other.transfer("broker-1", "broker-2", BOND, 1, once="O-1") == first
 
 
-@pytest.mark.slow
-def test_version_7_refuses_a_call_that_may_repeat_an_uncompared_one():
-    """Version 7 compares only 8 calls of a key by content, so a ninth could be paid again in another spelling."""
-    with sync.Cluster(1, seed=7, processes=False, index=False, rules=7) as cluster:
-
-        def pay(amount):
-            with sync.connect(cluster.directory) as worker:
-                return worker.transfer("broker-1", "broker-2", CASH, amount, once="shared").check()
-
-        before = cluster.ledger().holdings("broker-2")[CASH]
-        firsts = {amount: pay(amount) for amount in range(1, 9)}
-        with pytest.raises(InvalidInput, match="may repeat") as refusal:
-            pay(9)
-        assert refusal.value.code == "name_reused"
-        items = [transfer_call(amount=9, asset=CASH, once=key) for key in ("shared", "own")]
-        assert [each.reason for each in cluster.ledger().each_of(items)] == [Reason.KEY_REUSED, Reason.OK]
-        assert all(pay(amount) == pay(f"{amount}.00") == first for amount, first in firsts.items())
-        assert cluster.ledger().holdings("broker-2")[CASH] == before + sum(range(1, 10))
+def test_an_empty_key_is_refused(cluster, run):
+    ledger, (name, fields) = cluster.ledger(), transfer_call()
+    before, operations = ledger.holdings("broker-2"), [ledger.operation(name, **fields)]
+    for call in (
+        lambda: ledger.transfer(*fields.values(), once=""),
+        lambda: ledger.market.transfer(**fields, once=""),
+        lambda: ledger.each_of([transfer_call(), transfer_call(once="")]),
+        lambda: ledger.client.transact(operations, *ledger.signing(operations), once=""),
+        lambda: ledger.find_outcome("broker-1", ""),
+    ):
+        with pytest.raises(InvalidInput, match="key is empty"):
+            call()
+    assert "empty_key" in str(run(f"tx transfer broker-1 broker-2 {CASH} 1 --once", "", code=2))
+    assert ledger.holdings("broker-2") == before
 
 
 @pytest.mark.slow
@@ -180,26 +175,22 @@ async def test_an_outbox_finishes_a_repeat_and_keeps_its_first_outcome(tmp_path)
 
 
 @pytest.mark.slow
-def test_a_connection_warns_under_older_rules_and_notices_the_upgrade(p2pledger, caplog, tmp_path):
+def test_a_connection_refuses_keys_under_older_rules_and_notices_the_upgrade(p2pledger, tmp_path):
     with sync.Cluster(1, seed=7, processes=False, index=False, rules=6, overrides={"epoch_blocks": 16}) as cluster:
         ledger, terms = cluster.ledger(), ("broker-1", "broker-2", CASH, 1)
-        local = ledger.transfer(*terms, once="U").check()
         assert "rules version 7" in p2pledger("tx", "transfer", *terms, "--once", "U", "-d", cluster.directory).talk
-        strict, before = cluster.ledger(), ledger.holdings("broker-1")
-        strict.client.use_strict_once()
+        before = ledger.holdings("broker-1")
         with pytest.raises(InvalidInput, match="needs rules version 7"):
-            strict.transfer(*terms, once="U")
+            ledger.transfer(*terms, once="U")
         with pytest.raises(P2PLedgerError, match="needs rules version 7"):
-            strict.each_of([transfer_call(once="V")])
-        assert (strict.holdings("broker-1"), strict.client.unfinished) == (before, {})
+            ledger.each_of([transfer_call(once="V")])
+        assert (ledger.holdings("broker-1"), ledger.client.unfinished) == (before, {})
         file = tmp_path / "rules.json"
         for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
             assert p2pledger("network", "rules", *step, "-d", cluster.directory).code == 0
-        for number in range(60):
-            last = ledger.transfer(*terms, once=f"U-{number}").check()
-        assert cluster.ledger().transfer(*terms, once="U-59") == last == strict.transfer(*terms, once="U-59")
-        assert (ledger.transfer(*terms, once="U"), ledger.find_outcome("broker-1", "U")) == (local, None)
-        assert caplog.text.count("'once' is local") == 1
+        for _ in range(60):
+            ledger.transfer(*terms).check()
+        assert ledger.transfer(*terms, once="U").check() == cluster.ledger().transfer(*terms, once="U")
 
 
 @pytest.mark.slow

@@ -19,12 +19,6 @@ if TYPE_CHECKING:
 ConfidentialOption = Annotated[
     bool, typer.Option("--confidential", help="Settle in confidential notes, through the keeper.")
 ]
-OnceOption = Annotated[
-    str,
-    typer.Option(
-        "--once", metavar="REFERENCE", help="A confidential payment's reference: repeating it pays nothing twice."
-    ),
-]
 AssetArgument = Annotated[str, typer.Argument(help="The asset, such as CND100000017@CSDC.")]
 
 

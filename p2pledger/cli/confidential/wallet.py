@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.confidential.shared import AssetArgument, OnceOption, report, settle, wallet_ledger
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.confidential.shared import AssetArgument, report, settle, wallet_ledger
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, KeyOption, NodeOption
 from p2pledger.cli.output import command, emit, print_rows, say
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption
+from p2pledger.primitives.chain.idempotency import NO_KEY
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
@@ -27,7 +28,7 @@ def enter(
     amount: _Amount,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
-    once: OnceOption = "",
+    once: KeyOption = NO_KEY,
     timeout: TimeoutOption = 60.0,
     as_json: JsonOption = False,
 ) -> None:
@@ -56,7 +57,7 @@ def leave(
     amount: _Amount,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
-    once: OnceOption = "",
+    once: KeyOption = NO_KEY,
     timeout: TimeoutOption = 60.0,
     as_json: JsonOption = False,
 ) -> None:

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
+from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
+from p2pledger.cli.options import KeyOption
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, MetricsOption, NodeOption, Target
 from p2pledger.cli.output import Column, command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.views import PublicQuery, emit_statement
@@ -27,7 +29,7 @@ _Who = Annotated[str, typer.Argument(metavar="WHO", help="The party whose key ow
 _Bank = Annotated[str, typer.Argument(metavar="BANK", help="The party that issues the money.")]
 _Asset = Annotated[str, typer.Argument(metavar="MONEY", help="A base money, such as CNY@PBOC.")]
 _Amount = Annotated[str, typer.Argument(metavar="AMOUNT", help="A decimal amount.")]
-_Once = Annotated[str, typer.Option("--once", metavar="TEXT", help="A reference: repeating the command pays once.")]
+
 _Folder = Annotated[
     Path | None, typer.Option("--folder", metavar="DIR", help="Keep the notes here; by default in DIRECTORY/rscoin.")
 ]
@@ -46,7 +48,6 @@ def _as_party(who: str, asset: str, target: Target, work: Callable[[Party], Awai
     async def run() -> _T:
         remote = RemoteNetwork(target.directory)
         async with remote.connect(remote.member_if_local(who), target.node) as client:
-            client.use_strict_once()
             keypairs = remote.consortium.member_keys.values()
             return await work(await Party.of(Ledger(client, ()), who, asset, *keypairs))
 
@@ -139,7 +140,7 @@ def show(asset: _Asset, query: PublicQuery) -> None:
 
 
 @command
-def issue(who: _Who, asset: _Asset, amount: _Amount, once: _Once = "", *, common: Common) -> None:
+def issue(who: _Who, asset: _Asset, amount: _Amount, once: KeyOption = NO_KEY, *, common: Common) -> None:
     """Lock money in the reserve, for a note that can be spent in the next period.
 
     \b
@@ -173,7 +174,7 @@ def pay(
     payee: Annotated[str, typer.Argument(metavar="PAYEE", help="A party, or key:HEX.")],
     asset: _Asset,
     amount: _Amount,
-    once: _Once = "",
+    once: KeyOption = NO_KEY,
     folder: _Folder = None,
     key: _Key = None,
     *,
@@ -215,7 +216,7 @@ def receive(
 
 @command
 def redeem(
-    who: _Who, asset: _Asset, amount: _Amount, once: _Once = "", folder: _Folder = None, *, common: Common
+    who: _Who, asset: _Asset, amount: _Amount, once: KeyOption = NO_KEY, folder: _Folder = None, *, common: Common
 ) -> None:
     """Set notes aside, to collect their money in the next period.
 

@@ -226,7 +226,7 @@ def _with_ledger(directory: Path, node: str, member: str, work: Callable[[Ledger
     from p2pledger.client.access.connecting import connect
 
     async def run() -> _T:
-        async with connect(directory, member=member, node=node, strict_once=True) as ledger:
+        async with connect(directory, member=member, node=node) as ledger:
             return await work(ledger)
 
     return trio.run(run)

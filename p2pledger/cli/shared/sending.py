@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import JsonOption, Only, Target
+from p2pledger.cli.options import JsonOption, KeyOption, Only, Target
 from p2pledger.cli.output import emit, lacks_text, say, say_refusal
 from p2pledger.cli.shared.approvals import ForApprovalOption, request_approval
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
 from p2pledger.cli.shared.waiting import print_waits, waits_for
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
@@ -44,9 +45,6 @@ MaxFeeOption = Annotated[
     ),
 ]
 TimeoutOption = Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait for finality.")]
-KeyOption = Annotated[
-    str, typer.Option("--once", metavar="KEY", help="An idempotency key: repeating the command has no second effect.")
-]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +56,7 @@ class Sending(Target):
     max_fee: MaxFeeOption = None
     as_json: JsonOption = False
     draft: DraftOption = None
-    once: KeyOption = ""
+    once: KeyOption = NO_KEY
     for_approval: ForApprovalOption = False
 
     def __post_init__(self) -> None:
@@ -198,18 +196,16 @@ async def with_key(
     client: Client, transaction: Transaction, once: str, request: bytes = b"", content: bytes = b""
 ) -> Transaction:
     """Return the transaction with the key of ``--once``, if that is given. Raises InvalidInput under older rules."""
-    from p2pledger.client.api.idempotency import are_keys_enforced, attach_key
+    from p2pledger.client.api.idempotency import attach_key, require_enforced_keys
     from p2pledger.client.api.outbox import digest_of
 
     if not once:
         return transaction
-    if not await are_keys_enforced(client):
-        raise InvalidInput("--once needs rules version 7", hint="See 'p2pledger docs upgrading'", code="not_in_force")
+    await require_enforced_keys(client)
     call, limits = (once, request, content or digest_of(transaction.operations)), client.genesis.parameters
     return attach_key(
         transaction,
         *call,
-        is_strict=True,
         signers=limits.max_signatures,
         max_bytes=limits.max_transaction_bytes,
         times_ms=await client.signing_clock.signing_times(),

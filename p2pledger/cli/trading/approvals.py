@@ -8,15 +8,16 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from p2pledger.cli.options import Common, Target
+from p2pledger.cli.options import Common, KeyOption, Target
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.approvals import print_request, request_approval, with_queue
 from p2pledger.cli.shared.draft_output import print_term_sheets
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
-from p2pledger.cli.shared.sending import KeyOption, PlainSending
+from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text
 from p2pledger.client.api.references import resolve_identifier
+from p2pledger.primitives.chain.idempotency import NO_KEY
 
 if TYPE_CHECKING:
     from p2pledger.client.api.approvals import ApprovalQueue, ApprovalRequest
@@ -140,7 +141,7 @@ def prepare(
     deadline: Annotated[
         str, typer.Option("--deadline", help="A duration such as 8h, or a time with its offset.")
     ] = "3d",
-    once: KeyOption = "",
+    once: KeyOption = NO_KEY,
     *,
     sending: PlainSending,
 ) -> None:

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.confidential.shared import ConfidentialOption, is_confidential, settle
-from p2pledger.cli.options import Common, Only
+from p2pledger.cli.options import Common, KeyOption, Only
 from p2pledger.cli.output import command, emit, say
-from p2pledger.cli.shared.sending import Ending, KeyOption, Sending
+from p2pledger.cli.shared.sending import Ending, Sending
 from p2pledger.cli.usage import AmountCommand, native_money
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ def transfer(
     amount: Annotated[str, typer.Argument(help="The amount in units, with decimals if the asset has them.")],
     sending: _Paying,
     confidential: ConfidentialOption = False,
-    once: KeyOption = "",
+    once: KeyOption = NO_KEY,
     reference: Annotated[
         str, typer.Option(help="A text of up to 64 bytes for the receiver, such as an invoice number.")
     ] = "",
@@ -84,7 +85,7 @@ def trade(
     price: Annotated[str, typer.Argument(help="The total settlement amount, such as 1050.25.")],
     sending: _Paying,
     confidential: ConfidentialOption = False,
-    once: KeyOption = "",
+    once: KeyOption = NO_KEY,
 ) -> None:
     """Settle a trade by delivery versus payment.
 

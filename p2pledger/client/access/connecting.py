@@ -38,7 +38,7 @@ async def connect(
     keys: Iterable[str | Path | Keypair] = (),
     outbox: str | Path = "",
     node_key: bytes | None = None,
-    strict_once: bool = False,
+    strict_once: bool = True,
 ) -> AsyncIterator[Ledger]:
     """Connect by the ``directory`` of a cluster or institution, or by ``host``, ``port``, ``genesis`` and ``keys``.
 
@@ -46,18 +46,19 @@ async def connect(
     as; by default the directory's operator, or the owner of the first key. ``outbox`` is a file that keeps transactions
     across restarts. ``node`` names the only node to use. ``node_key`` is the public key of the node at ``host``, needed
     if it is not in the genesis. Without these two, the client moves to another validator when its node is lost or not
-    current. ``strict_once`` refuses an idempotency key that another connection has used for other arguments.
+    current. ``strict_once`` can only be true: an idempotency key is always refused for other arguments.
 
     Raises InvalidInput for incomplete arguments, BadConfiguration for invalid files, and CannotConnect.
     """
+    if not strict_once:
+        hint = "Leave it out, and give each payment its own idempotency key"
+        raise InvalidInput("strict_once cannot be turned off", hint=hint, code="usage")
     keys = list(keys)
     if directory and not (host or port or genesis):
         remote = RemoteNetwork(Path(directory), node=node)
         async with remote.connect(member, node) as client:
             _follow_key_files(client, keys)
             await client._note_first_height()
-            if strict_once:
-                client.use_strict_once()
             if outbox:
                 client.keep_outbox(outbox)
             keypairs = [*map(_load_keypair, keys), *remote.consortium.member_keys.values()]
@@ -90,8 +91,6 @@ async def connect(
             client.failover_endpoints, client.discover_endpoints = lambda: nodes.endpoints([first]), nodes.discover_from
             with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
                 await nodes.discover_from(client)
-        if strict_once:
-            client.use_strict_once()
         if outbox:
             client.keep_outbox(outbox)
         async with _stop_signers_on_exit(ledger := Ledger(client, keypairs, open_wallet=open_wallet), keys):

@@ -29,6 +29,7 @@ from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale, allow_stale_while_preparing
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
@@ -73,7 +74,7 @@ class ApplicationCalls(LedgerBase):
         *,
         by: str | Keypair,
         pay: Mapping[str, int] | None = None,
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
         **arguments: object,
     ) -> CallResult:

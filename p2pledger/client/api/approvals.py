@@ -35,6 +35,7 @@ from p2pledger.client.api.signer_context import fetch_key_names, fetch_security_
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.deferred import dataclass
@@ -410,7 +411,7 @@ class ApprovalCalls(LedgerBase):
         *,
         note: str = "",
         deadline: str | timedelta = "3d",
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
     ) -> ApprovalRequest:
         """Prepare and sign steps with one of an account's keys, for its other keys to approve.

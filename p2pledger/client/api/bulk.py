@@ -17,6 +17,7 @@ from p2pledger.client.api.submissions import TURNS_TO_SEND
 from p2pledger.client.api.tables import CellInput, Table, read_columns
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
+from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
@@ -165,7 +166,8 @@ def _unpack_item(item: object) -> tuple[str, dict[str, FieldInput], str]:
     match item:
         case (str(name), Mapping() as given) if all(map(isinstance, given, repeat(str))):
             fields = dict(given)
-            if isinstance(once := fields.pop("once", ""), str):
+            if isinstance(once := fields.pop("once", NO_KEY), str):
+                require_key(once)
                 return name, fields, once
             raise InvalidInput(f"'once' is {repr(once)[:60]}", why="it must be a string", code="bad_arguments")
     hint = "Write ('transfer', {'source': ..., 'once': 'T-17'}), where 'once' is an optional string"

@@ -7,8 +7,8 @@ not current or has lost its seat (``failover.py``).
 
 The ledger forgets a transaction after its last valid height. The client then looks for it in the blocks.
 
-With an idempotency key, ``once="T-17"``, a caller can repeat a call safely and gets the same outcome. From rules
-version 7 on the ledger enforces the key (``idempotency.py``). Before that, only this connection and its outbox know it.
+With an idempotency key, ``once="T-17"``, a caller can repeat a call safely and gets the same outcome. The ledger
+enforces the key, and refuses it for any other call (``idempotency.py``).
 
 Concurrent calls share signatures and submissions (``engine/rpc/batching.py``), and each follows its own transaction.
 When the node is busy, or blocks are full, they wait in line behind a window (``engine/rpc/send_window.py``).
@@ -16,7 +16,6 @@ When the node is busy, or blocks are full, they wait in line behind a window (``
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -33,11 +32,10 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.bundling import Unsigned, is_worth_bundling, sign_transactions
 from p2pledger.client.api.clocks import SigningClock
 from p2pledger.client.api.idempotency import (
-    are_keys_enforced,
     attach_key,
     find_first_of_refused,
-    find_full_keys,
     is_use_live,
+    require_enforced_keys,
     warn_of_old_repeat,
 )
 from p2pledger.client.api.outbox import Outbox, OutboxEntry, digest_of
@@ -53,6 +51,7 @@ from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, read_with_retry
 from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
 from p2pledger.engine.rpc.staleness import IgnoreStaleness, allow_stale_while_preparing
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.chain.versions import Gate
@@ -60,7 +59,6 @@ from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
@@ -186,8 +184,7 @@ class ReliableSubmitter(Submissions):
         """
         self._last_fee = 0, -inf
         """The fee that was last read, and the Trio time of that read."""
-        self._are_keys_enforced = self._has_warned_of_local_keys = self._is_once_strict = False
-        self._session_without_keys: Session | None = None
+        self._are_keys_enforced = False
         self.submit_batch_size = 512
         """The maximum number of transactions that ``submit_and_wait`` sends in one message.
 
@@ -205,34 +202,15 @@ class ReliableSubmitter(Submissions):
         self._outbox = Outbox(Path(path))
 
     def use_strict_once(self) -> None:
-        """Make the ledger refuse later calls whose idempotency key another connection has used for other arguments."""
-        self._is_once_strict = True
+        """Do nothing: the ledger always refuses an idempotency key that was used for other arguments."""
 
-    def _is_strict(self, intent: TransactionIntent) -> bool:
-        """Return whether a key refuses other arguments. That of an application's call always does."""
-        return self._is_once_strict or any(each.code == CallApplication.code for each in intent.operations)
-
-    async def _check_key_enforcement(self) -> bool:
-        """Return whether the ledger enforces idempotency keys, which an upgrade may change. If not, warn or raise."""
-        while not self._are_keys_enforced and (session := self._session) is not self._session_without_keys:
-            try:
-                with allow_stale_while_preparing():
-                    is_enforced = await are_keys_enforced(self)
-            except ConnectionLost:
-                await self.reconnect()
-            else:
-                self._are_keys_enforced |= bool(is_enforced)
-                self._session_without_keys = session if is_enforced is None else None
-                break
-        if self._is_once_strict and not self._are_keys_enforced:
-            why, hint = "another connection could repeat the call", "See 'p2pledger docs upgrading'"
-            raise InvalidInput("strict_once needs rules version 7", why=why, hint=hint, code="not_in_force")
-        if not (self._are_keys_enforced or self._has_warned_of_local_keys):
-            self._has_warned_of_local_keys = True
-            logging.getLogger("p2pledger").warning(
-                "'once' is local to this connection and its outbox: the ledger enforces it from rules version 7 on"
-            )
-        return self._are_keys_enforced
+    async def _fetch_key_times(self) -> tuple[int, int]:
+        """Return the signing times of a transaction with an idempotency key, if the ledger enforces such keys."""
+        if not self._are_keys_enforced:
+            with allow_stale_while_preparing():
+                await require_enforced_keys(self)
+            self._are_keys_enforced = True
+        return await self.signing_clock.signing_times()
 
     @property
     def has_outbox_file(self) -> bool:
@@ -333,7 +311,7 @@ class ReliableSubmitter(Submissions):
         keypairs: Iterable[Keypair],
         *,
         timeout_s: float = 60.0,
-        once: str = "",
+        once: str = NO_KEY,
     ) -> Outcome:
         """Sign and submit one atomic transaction, and return its final outcome.
 
@@ -408,8 +386,7 @@ class ReliableSubmitter(Submissions):
         for at, kept in signed.items():
             intents[at].outcome = found[kept.id]
             if kept.is_enforced and intents[at].item is None and found[kept.id].code == Reason.KEY_REUSED:
-                is_strict = self._is_strict(intents[at])
-                raise idempotency_conflict_error(kept.name) if is_strict else _full_key_error(kept.name)
+                raise idempotency_conflict_error(kept.name)
 
     async def _sign(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, unless it already has a transaction that may settle."""
@@ -418,12 +395,10 @@ class ReliableSubmitter(Submissions):
         new: list[OutboxEntry] = []
         unsigned: list[Unsigned] = []
         fee: int | None = None
-        is_enforced: bool | None = None
-        times_ms = 0, 0
-        full_keys: set[tuple[bytes, str]] = set()
+        times_ms: tuple[int, int] | None = None
         salts = os.urandom(16 * len(intents))
         for at, intent in enumerate(intents):
-            once = intent.once
+            once = str(intent.once)  # NO_KEY cannot be stored.
             if intent.outcome is not None and not intent.operations:  # The ledger had its first outcome.
                 continue
             kept = intent.earlier
@@ -447,24 +422,18 @@ class ReliableSubmitter(Submissions):
                         fee = await self.least_fee()  # The answer also updates the height.
                 except ConnectionLost:
                     await self.reconnect()
-            if once and is_enforced is None:
-                is_enforced = await self._check_key_enforcement()
-                if is_enforced:
-                    times_ms = await read_with_retry([self], self.signing_clock.signing_times, inf)
-                if is_enforced and times_ms == (0, 0) and not self._is_once_strict:  # Rules version 7
-                    keys = [(each.payer, each.once) for each in intents[at:] if each.once and each.operations]
-                    full_keys = await read_with_retry([self], partial(find_full_keys, self, keys), inf)
+            if once and times_ms is None:
+                times_ms = await read_with_retry([self], self._fetch_key_times, inf)
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             salt = salts[16 * at : 16 * at + 16]
             body = Transaction(self._genesis.network_id, valid_until, salt, intent.payer, operations, max_fee)
-            if once and is_enforced:
+            if once and times_ms:
                 call = once, *(intent.ledger_digests or (intent.request, intent.digest))
                 limit = self._genesis.parameters.max_transaction_bytes
                 body = attach_key(
                     body,
                     *call,
-                    is_strict=self._is_strict(intent) or (intent.payer, once) in full_keys,
                     signers=len(keypairs),
                     max_bytes=limit,
                     times_ms=self._keep_first_time(intent, *times_ms),
@@ -523,7 +492,7 @@ class ReliableSubmitter(Submissions):
         return [kept] if kept else self._outbox.find_finished(once)
 
     async def check_finished_key(self, intent: TransactionIntent) -> OutboxEntry | None:
-        """Compare a call with this connection's finished ones, for the mistakes that the ledger would execute.
+        """Compare a call with this connection's finished ones, before anything is sent.
 
         Raise InvalidInput ``name_reused`` if the payer has used the key for other arguments. Return the first
         transaction if the call is the same but the ledger cannot tell, as with another payer.
@@ -534,7 +503,7 @@ class ReliableSubmitter(Submissions):
                 continue
             if not is_same_call and kept.outcome and kept.outcome.open_until > self.seen_height:  # It may yet execute.
                 raise idempotency_conflict_error(intent.once)
-            if not is_same_call and self._is_strict(intent) and intent.item is None:  # The ledger's refusal raises it.
+            if not is_same_call and intent.item is None:  # The ledger's refusal raises it.
                 continue
             if await read_with_retry([self], partial(self._is_key_in_use, kept)):
                 if is_same_call:
@@ -804,15 +773,6 @@ def idempotency_conflict_error(once: str) -> InvalidInput:
     hint = "Give each transaction its own idempotency key"
     return InvalidInput(
         f"the idempotency key {once!r} was already used for a different transaction", hint=hint, code="name_reused"
-    )
-
-
-def _full_key_error(once: str) -> InvalidInput:
-    return InvalidInput(
-        f"the idempotency key {once!r} was already used, and this call may repeat one of its uses",
-        why="the ledger cannot compare it with all of them",
-        hint="Write a retry exactly as its first attempt. Give a new transaction its own key",
-        code="name_reused",
     )
 
 

@@ -3,10 +3,6 @@
 A call is signed and sent without a lookup, since only the ledger can order concurrent repeats. The first outcome is
 looked up after a refusal, and when a call cannot be built, perhaps because the first one has ended its subject.
 
-Rules version 7 is the exception. It compares only a key's first calls by content, and would pay a later one again in
-another spelling. So the client counts the key's uses first, and signs a call that may exceed them as *strict*: the
-ledger then answers a repeat that it recognises, and refuses anything else.
-
 Workers of different releases must recognise each other's calls, so the digests must never change.
 """
 
@@ -25,11 +21,12 @@ from p2pledger.client.api.outcomes import Outcome, created_record_id
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.shared_reads import ReadRequest, SharedReads
 from p2pledger.engine.rpc.staleness import allow_stale
-from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, MAX_COMPARED, Once, key_digest
+from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once, key_digest, require_key
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.conversions import convert_buffer
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
@@ -80,13 +77,13 @@ def attach_key(
     request: bytes,
     content: bytes,
     *,
-    is_strict: bool,
     signers: int,
     max_bytes: int,
     times_ms: tuple[int, int] = (0, 0),
 ) -> Transaction:
     """Return the transaction with an idempotency key, and with the identifiers of its new records if they fit."""
-    once = Once(key_digest(key), (request or content)[:DIGEST_BYTES], content[:DIGEST_BYTES], is_strict, b"", *times_ms)
+    digests = key_digest(key), (request or content)[:DIGEST_BYTES], content[:DIGEST_BYTES]
+    once = Once(*digests, is_strict=True, earliest_ms=times_ms[0], latest_ms=times_ms[1])
     if any(created := [*map(created_record_id, body.operations)]):
         objects = b"".join([bytes.fromhex(each) or bytes(32) for each in created])
         whole = replace(body, once=replace(once, objects=objects))
@@ -95,33 +92,21 @@ def attach_key(
     return replace(body, once=once)
 
 
-async def are_keys_enforced(client: SharedReads) -> bool | None:
-    """Return whether the ledger enforces idempotency keys, or None if the node's release does not know them."""
+async def require_enforced_keys(client: SharedReads) -> None:
+    """Raise InvalidInput ``not_in_force`` unless the ledger enforces idempotency keys."""
     if Gate.IDEMPOTENCY_KEYS.applies(client.genesis.rules):
-        return True
+        return
     [(_, uses)] = await _read_uses(client, [_query(bytes(32), Once(b"", bytes(DIGEST_BYTES), b""))])
-    return None if uses is None else uses.is_enforced
+    if uses is None or not uses.is_enforced:
+        why, hint = "another connection could repeat the call", "See 'p2pledger docs upgrading'"
+        raise InvalidInput("an idempotency key needs rules version 7", why=why, hint=hint, code="not_in_force")
 
 
 async def find_outcomes(client: SharedReads, account: bytes, key: str, at_ms: int = 0) -> list[Outcome]:
     """Return an account's successes with an idempotency key that have not expired at ``at_ms``, the earliest first."""
+    require_key(key)
     [(_, uses)] = await _read_uses(client, [_query(account, Once(key_digest(key), b"", b"", earliest_ms=at_ms))])
     return [_to_outcome(line, is_repeat=False) for line in uses.lines] if uses else []
-
-
-async def find_full_keys(client: SharedReads, keys: Sequence[tuple[bytes, str]]) -> set[tuple[bytes, str]]:
-    """Return the pairs of account and key that may have as many uses as rules version 7 compares by content.
-
-    That includes those for which the node is not current, or refuses to tell.
-    """
-    queries = [_query(account, Once(key_digest(key), b"", b"")) for account, key in keys]
-    with allow_stale() as marks:
-        replies = await client.read_shared(ViewAnswer, queries)
-    return {
-        each
-        for each, reply in zip(keys, replies, strict=True)
-        if marks or not isinstance(reply, ViewAnswer) or len(unpack(KeyUses, reply.statement).lines) >= MAX_COMPARED
-    }
 
 
 async def find_first_of_call(

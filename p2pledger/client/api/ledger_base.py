@@ -42,6 +42,7 @@ from p2pledger.client.api.wallets import TradeTerms, Wallet, WalletFactory, sett
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.conversions import convert_argument
@@ -124,7 +125,7 @@ class LedgerBase:
         amount: str | int | Decimal,
         *,
         reference: str = "",
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
         confidential: bool = False,
     ) -> Outcome:
@@ -152,7 +153,7 @@ class LedgerBase:
         quantity: str | int | Decimal,
         *,
         price: str,
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
         confidential: bool = False,
     ) -> Outcome:
@@ -171,7 +172,7 @@ class LedgerBase:
 
     @checks_arguments
     async def enter_pool(
-        self, who: str, asset: str, amount: str | int | Decimal, *, once: str = "", timeout_s: float = 60.0
+        self, who: str, asset: str, amount: str | int | Decimal, *, once: str = NO_KEY, timeout_s: float = 60.0
     ) -> Outcome:
         """Turn free units into confidential notes. The account and the amount of this step are public."""
         wallet = await self._wallet_for(who)
@@ -179,7 +180,7 @@ class LedgerBase:
 
     @checks_arguments
     async def leave_pool(
-        self, who: str, asset: str, amount: str | int | Decimal, *, once: str = "", timeout_s: float = 60.0
+        self, who: str, asset: str, amount: str | int | Decimal, *, once: str = NO_KEY, timeout_s: float = 60.0
     ) -> Outcome:
         """Turn confidential notes into free units. The account and the amount of this step are public."""
         wallet = await self._wallet_for(who)
@@ -229,13 +230,15 @@ class LedgerBase:
         return await self._read_with_retry(lambda: self._resolver.run(convert))
 
     @checks_arguments
-    async def do(self, operation: str, /, *, once: str = "", timeout_s: float = 60.0, **fields: FieldInput) -> Outcome:
+    async def do(
+        self, operation: str, /, *, once: str = NO_KEY, timeout_s: float = 60.0, **fields: FieldInput
+    ) -> Outcome:
         """Execute one operation by its name and fields. ``trade`` is accepted too, with that method's arguments."""
         return await self._execute([(operation, fields)], once, timeout_s)
 
     @checks_arguments
     async def all_of(
-        self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]], *, once: str = "", timeout_s: float = 60.0
+        self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]], *, once: str = NO_KEY, timeout_s: float = 60.0
     ) -> Outcome:
         """Execute several operations atomically. ``once`` is an idempotency key, as in ``Client.transact``."""
         return await self._execute(operations, once, timeout_s)

@@ -10,6 +10,7 @@ from inspect import Parameter, Signature, getdoc, signature
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from p2pledger.client.api.amendments import note_on_omitted_terms
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.notation.descriptions import describe_expected, suggest_closest
 from p2pledger.primitives.notation.operations import is_optional_field
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
@@ -68,7 +69,7 @@ class Market(Operations[_T]):
             )
         do = self._execute
 
-        def operation(*, once: str = "", timeout_s: float = 60.0, **fields: Any) -> _T:
+        def operation(*, once: str = NO_KEY, timeout_s: float = 60.0, **fields: Any) -> _T:
             return do(name, once=once, timeout_s=timeout_s, **fields)
 
         told = [f"{field.name}: {describe_expected(field)}" for field in kind.form]

@@ -29,6 +29,7 @@ from p2pledger.client.programs.values import Event as ProgramEvent
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_GAS
 from p2pledger.primitives.notation.values import Names
@@ -50,7 +51,7 @@ class ProgramCalls(LedgerBase):
         allow: program_calls.AllowanceInput = (),
         name: str = "",
         slots: int = 1_024,
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
     ) -> ProgramOutcome:
         """Compile a Vyper file, deploy it, and publish its source and ABI. The outcome's ``made`` is the program.
@@ -85,7 +86,7 @@ class ProgramCalls(LedgerBase):
         *,
         allow: program_calls.AllowanceInput = (),
         gas: int = DEFAULT_GAS,
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
     ) -> ProgramOutcome:
         """Call a program, by its identifier or ``NAME@DEPLOYER``. It can take from ``who`` only what ``allow`` states.
@@ -243,7 +244,7 @@ class ProgramCalls(LedgerBase):
         outcome = intent.outcome
         assert outcome is not None
         for number, files in enumerate(later if outcome.ok else ()):
-            key = once and f"{once} file {number}"
+            key = f"{once} file {number}" if once else NO_KEY
             (await self.client.transact(files, payer, keys, timeout_s=timeout_s, once=key)).check()
         return await self._with_run(prepared, outcome, expected)
 

@@ -19,6 +19,7 @@ from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import resolve_identifier
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -139,7 +140,7 @@ class RouteCalls(LedgerBase):
         at_most: str | int | Decimal,
         offers: Sequence[str] = (),
         reference: str = "",
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
     ) -> RouteOutcome:
         """Find a route as ``find_route`` does, and pay by it atomically, for ``at_most`` of ``source``.

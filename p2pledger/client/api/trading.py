@@ -27,6 +27,7 @@ from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
 from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.frozen_records import cache_per_class, generate_constructor
@@ -321,7 +322,7 @@ class TradingCalls(LedgerBase):
         price: str | int | Decimal | None = None,
         market: bool = False,
         time_in_force: str = "",
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
         **fields: Unpack[OrderFields],
     ) -> OrderOutcome:
@@ -346,7 +347,7 @@ class TradingCalls(LedgerBase):
         price: str | int | Decimal | None = None,
         market: bool = False,
         time_in_force: str = "",
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
         **fields: Unpack[OrderFields],
     ) -> OrderOutcome:
@@ -367,7 +368,7 @@ class TradingCalls(LedgerBase):
         time_in_force: str = "",
         expires_ms: str | int | None = None,
         reference: str = "",
-        once: str = "",
+        once: str = NO_KEY,
         timeout_s: float = 60.0,
     ) -> OrderOutcome:
         """Replace a trading order, keeping the terms that are not given. ``quantity`` includes what has filled."""
@@ -376,7 +377,7 @@ class TradingCalls(LedgerBase):
 
     @checks_arguments
     async def cancel_trading_order(
-        self, order: str | bytes, *, by: str = "", once: str = "", timeout_s: float = 60.0
+        self, order: str | bytes, *, by: str = "", once: str = NO_KEY, timeout_s: float = 60.0
     ) -> OrderOutcome:
         """Cancel the rest of a trading order, named as in ``trading_order``. ``by`` may be the book's venue."""
 

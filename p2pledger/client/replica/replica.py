@@ -48,6 +48,7 @@ from p2pledger.client.replica.state import (
     fingerprint_of,
 )
 from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.conversions import convert_argument, convert_buffer, convert_integer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
@@ -238,7 +239,7 @@ class Replica(Generic[MachineT]):
         return ReplicaStatus(state, self._state.version, position, lag_entries, lag_s, reason, versions, disagreeing)
 
     async def submit(
-        self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = _TIMEOUT_S
+        self, data: bytes, *, once: str = NO_KEY, pay: Payment | None = None, timeout_s: float = _TIMEOUT_S
     ) -> bytes:
         """Append up to 32,768 bytes, and return the result of ``apply`` when this replica has applied them.
 
@@ -250,6 +251,7 @@ class Replica(Generic[MachineT]):
         if type(data) is not bytes or len(data) > MAX_DATA_BYTES:
             raise InvalidInput(f"an entry must be a bytes object of at most {MAX_DATA_BYTES:,} bytes", code="bad_field")
         _require_type("once", once, str, "a string")
+        require_key(once)
         _require_type("pay", pay, Payment | None, "a Payment(target, asset, amount)")
         key = sha256(once.encode(errors="surrogatepass")).digest()[:16]
         header = IDEMPOTENT_COMMAND_TAG + key if once else COMMAND_TAG + os.urandom(16)

@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_orig
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.chain.transactions import Operation, read_operation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.conversions import convert_argument
@@ -31,7 +32,8 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     """Decorate a method so that an argument that violates its annotation raises RequestFailed ``bad_arguments``.
 
     Schema types such as ``Account`` give the length in bytes. The method checks unions itself. It gets
-    integers as ``int``, buffers as ``bytes`` and texts as plain ``str``.
+    integers as ``int``, buffers as ``bytes`` and texts as plain ``str``. An empty idempotency key ``once`` raises
+    InvalidInput.
     """
 
     @cache
@@ -49,7 +51,9 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     async def check_and_call(*given: _P.args, **named: _P.kwargs) -> _T:
         known, checkers, positional, takes_text = parameter_checkers()
         for name, value in (*zip(positional, given, strict=False), *named.items()):
-            if name not in checkers or (type(value) is str and name in takes_text):
+            if name == "once":
+                require_key(value)
+            if name not in checkers or value is NO_KEY or (type(value) is str and name in takes_text):
                 continue
             if type(value) is not str and convert_argument(value) is not value:
                 return await _call_converted(check_and_call, given, named)
@@ -70,7 +74,8 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
 
 
 def _call_converted(call: Callable[..., _T], given: Iterable[object], named: Mapping[str, object]) -> _T:
-    return call(*map(convert_argument, given), **{name: convert_argument(value) for name, value in named.items()})
+    converted = {name: value if value is NO_KEY else convert_argument(value) for name, value in named.items()}
+    return call(*map(convert_argument, given), **converted)
 
 
 def copy_signature(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:

@@ -6,7 +6,7 @@ from struct import Struct
 from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import IDEMPOTENCY_TAG, tagged_hash
 
 DIGEST_BYTES: Final = 16
@@ -16,6 +16,21 @@ _HEAD_BYTES: Final = 3 * DIGEST_BYTES + 1
 _STRICT: Final = 1
 _DATED: Final = 2
 _TIMES: Final = Struct(">QQ")
+
+
+class _NoKey(str):
+    """The type of ``NO_KEY``."""
+
+
+NO_KEY: Final[str] = _NoKey()
+"""The default of every parameter ``once``. It is empty, but ``require_key`` can tell it from a caller's empty text."""
+
+
+def require_key(key: object) -> None:
+    """Raise InvalidInput ``empty_key`` for an empty idempotency key, which usually comes from an unset variable."""
+    if isinstance(key, str) and not key and not isinstance(key, _NoKey):
+        hint = "Give a key, such as the invoice's number, or leave it out"
+        raise InvalidInput("the idempotency key is empty", why="a repeat would pay again", hint=hint, code="empty_key")
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from p2pledger.client.api.ledger_base import fetch_ledger_names
 from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.references import names_with_accounts
 from p2pledger.client.api.signing import keys_for, policy_keys
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.rscoin import scheme_id
@@ -115,7 +116,7 @@ class Party:
             raise InvalidInput("the central bank has withdrawn the RSCoin notes of this money", code="no_rscoin")
         return Period(self.scheme_id, scheme.period, scheme.mintettes, scheme.roots)
 
-    async def send(self, operation: Operation, *, once: str = "") -> Outcome:
+    async def send(self, operation: Operation, *, once: str = NO_KEY) -> Outcome:
         return await self.client.transact([operation], self.account, self.keypairs, once=once)
 
     def units(self, amount: str | int | Decimal) -> int:

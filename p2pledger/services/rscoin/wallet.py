@@ -15,6 +15,7 @@ from pathlib import Path
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.rscoin import IssueRscoin, RedeemRscoin
 from p2pledger.primitives.reasons import Reason
@@ -77,7 +78,7 @@ class Wallet:
         self._folder = Path(folder) / f"{party.scheme_id.hex()[:16]}-{self._key.hex()[:16]}"
         self._purse, self._ends_ms = Purse(), 0
 
-    async def issue(self, amount: str | int | Decimal, *, once: str = "") -> Outcome:
+    async def issue(self, amount: str | int | Decimal, *, once: str = NO_KEY) -> Outcome:
         """Buy a note with money on the ledger. The wallet has it in the next period. ``once``: an idempotency key."""
         party = self._party
         operation = IssueRscoin(party.account, party.asset, party.units(amount), self._key)
@@ -92,7 +93,7 @@ class Wallet:
         spendable, unsettled, redeeming, redeemable = (self._party.amount(total_of(each)) for each in parts)
         return Balance(purse.period, self._key.hex(), spendable, unsettled, redeeming, redeemable, self._ends_ms)
 
-    async def pay(self, payee: str, amount: str | int | Decimal, *, once: str = "") -> Paid:
+    async def pay(self, payee: str, amount: str | int | Decimal, *, once: str = NO_KEY) -> Paid:
         """Pay a party, or ``key:HEX``. A second call with the same ``once`` finishes the first payment.
 
         Raises InvalidInput ``insufficient_notes``, or RscoinFailed ``payment_pending``: the payment may still settle.
@@ -121,7 +122,7 @@ class Wallet:
             self._store(self._purse.taking(shown, self._key))
         return self._party.amount(total_of(own))
 
-    async def redeem(self, amount: str | int | Decimal, *, once: str = "") -> Paid:
+    async def redeem(self, amount: str | int | Decimal, *, once: str = NO_KEY) -> Paid:
         """Set notes aside for the party's account. ``collect`` gets the money once the period is closed.
 
         They can never be spent again, so this raises InvalidInput ``not_redeemable`` if the account may not be paid.
@@ -167,6 +168,7 @@ class Wallet:
         return ": ".join(filter(None, (answer.statement.reason, answer.statement.rule)))
 
     async def _pay(self, output: Output, once: str) -> Paid:
+        require_key(once)
         if not output.amount:
             raise InvalidInput("the amount is zero", code="zero_amount")
         async with self._current() as committee:
@@ -180,7 +182,7 @@ class Wallet:
                 hint = "The notes can still be spent. Pay them to a party that may hold the money"
                 raise InvalidInput("the account cannot receive the money", why=why, hint=hint, code="not_redeemable")
             while not is_final and refusal is None:
-                purse, sent, is_final = self._purse.paying(committee.period, self._party.keypair, output, once)
+                purse, sent, is_final = self._purse.paying(committee.period, self._party.keypair, output, str(once))
                 self._store(purse)
                 refusal = await self._settle(committee, sent)
         assert sent is not None

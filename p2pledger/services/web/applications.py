@@ -15,6 +15,7 @@ from p2pledger.client.api.application_results import (
 )
 from p2pledger.market.features.applications.context import last_event
 from p2pledger.primitives.applications.notation import arguments_from_json, fields_text, value_to_json
+from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES
@@ -112,9 +113,10 @@ async def application_call(errand: Errand) -> drafts.DraftAnswer:
     """
     call = _parse_object(errand.body, _CALL_HINT)
     method, by = call.pop("method", None), call.pop("by", None)
-    given, pay, once = call.pop("arguments", {}), call.pop("pay", {}), call.pop("once", "")
-    if call or type(method) is not str or type(by) is not str or type(pay) is not dict or type(once) is not str:
+    given, pay, once = call.pop("arguments", {}), call.pop("pay", {}), call.pop("once", NO_KEY)
+    if call or type(method) is not str or type(by) is not str or type(pay) is not dict or not isinstance(once, str):
         raise InvalidInput("the body is not a call", hint=_CALL_HINT, code="malformed")
+    require_key(once)
     if len(once) > 1_024 or not once.isprintable():
         raise InvalidInput("once must be a text of at most 1,024 printable characters", code="malformed")
     payments = [{"asset": asset, "amount": amount} for asset, amount in pay.items()]

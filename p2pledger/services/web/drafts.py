@@ -154,7 +154,7 @@ async def propose(errand: Errand) -> DraftAnswer:
 
 
 async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
-    """Implement ``propose``. A draft of JSON operations gets ``once`` as a strict idempotency key."""
+    """Implement ``propose``. A draft of JSON operations gets ``once`` as its idempotency key."""
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
         if errand.guest:  # The node would resolve its names with the operator's rights.
@@ -164,9 +164,7 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
         if once:
             times_ms = await (await errand.desk.client()).signing_clock.signing_times()
             digest, max_bytes = digest_of(made.operations), errand.desk.genesis.parameters.max_transaction_bytes
-            made = attach_key(
-                made, once, b"", digest, is_strict=True, signers=1, max_bytes=max_bytes, times_ms=times_ms
-            )
+            made = attach_key(made, once, b"", digest, signers=1, max_bytes=max_bytes, times_ms=times_ms)
 
     def keep(look: ReadContext) -> DraftAnswer:
         given = Draft.decode(errand.body) if made is None else Draft(made, {})
