@@ -29,9 +29,10 @@ import trio
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import TransactionIntent
-from p2pledger.engine.ledger.tables import Account, Table
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.confidential.reading import all_pools
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.signers.encrypted import EncryptedKey
@@ -54,7 +55,7 @@ _TIMEOUT_S: Final = 120.0
 class Rotation:
     """A finished rotation. The accounts in ``unchanged`` still have the old key, or an earlier one.
 
-    ``has_searched_all`` is False if a closed network showed only the party's accounts that have holdings.
+    ``pools`` are the assets whose confidential notes the party reads, as keeper or regulator, with the old key.
     """
 
     path: Path
@@ -63,7 +64,7 @@ class Rotation:
     new_key: bytes
     accounts: tuple[bytes, ...]
     unchanged: tuple[bytes, ...]
-    has_searched_all: bool
+    pools: tuple[bytes, ...]
 
 
 def rotate_key(
@@ -78,8 +79,7 @@ def rotate_key(
 ) -> Rotation:
     """Rotate a party's key file, or finish its rotation. ``source`` generates the new key, or is its file.
 
-    ``accounts`` are searched for the key in addition to those that the ledger shows. They also lose the keys that
-    earlier rotations of this file left in them. Raises InvalidInput.
+    ``accounts`` also lose the keys that earlier rotations of this file left in them. Raises InvalidInput.
     """
     remote = RemoteNetwork(directory)
     if not (member := member or (remote.institution.card.name if remote.institution else "")):
@@ -132,18 +132,19 @@ class _Rotator:
         self, remote: RemoteNetwork, member: str, accounts: list[bytes], path: Path, report: Callable[[str], None]
     ) -> None:
         self._remote, self._member, self._path, self._report = remote, member, path, report
-        self._account, self._named, self._known = accounts[0], accounts[1:], accounts
+        self._account, *self._named = accounts
         self._next = path.with_name(f"{path.name}.next")
         self._current = KeyFile.load(path)
         self._keys = {each.public_key: each for each in remote.consortium.member_keys.values()}
         retired = (each for each in path.parent.iterdir() if each != path == current_path(each))
         self._retired = {key.public_key: key for key in (KeyFile.load(each).keypair for each in retired)}
         self._keys = self._retired | self._keys
-        self._has_searched_all = True
+        self._proofs: dict[bytes, bytes] = {}
+        """The signatures of the old and the new key, for which a closed network lists all accounts with these keys."""
 
     async def run(self, source: Pkcs11Token | Path | None, overlap_s: float) -> Rotation:
         institution = self._remote.institution
-        # A node's key lists all accounts in a closed network too.
+        # A node's key also finds earlier keys in the accounts of strangers.
         async with self._remote.connect(
             "" if institution is None or institution.card.has_node else self._member
         ) as client:
@@ -154,6 +155,8 @@ class _Rotator:
                     raise InvalidInput(what, where=str(self._path), code="no_key")
             policy = Policy.decode((await client.party(self._account)).policy)
             old, new = self._load_keys(policy, source)
+            self._proofs = {each.public_key: each.sign(KEY_CHECK_TAG + self._account) for each in (old, new)}
+            pools = await read_with_retry([client], partial(self._find_pools, client), _TIMEOUT_S)
             self._report(f"the new key is {new.public_key.hex()}. If this is interrupted, repeat the same command")
             await self._change_policies(client, old.public_key, new.public_key, keeps_old=True)
             self._report("both keys are valid")
@@ -167,7 +170,7 @@ class _Rotator:
         former = {old.public_key, *self._retired}
         unchanged = tuple(account for account, each in policies.items() if former & dict(each.keys).keys())
         changed = tuple(sorted(policies.keys() - unchanged))
-        return Rotation(self._path, retired, old.public_key, new.public_key, changed, unchanged, self._has_searched_all)
+        return Rotation(self._path, retired, old.public_key, new.public_key, changed, unchanged, pools)
 
     def _load_keys(self, policy: Policy, source: Pkcs11Token | Path | None) -> tuple[Keypair, Keypair]:
         """Return the old and the new key. The new one is on disk, and has signed."""
@@ -253,19 +256,20 @@ class _Rotator:
         keys = {key for each in {account, self._account} & policies.keys() for key, _ in policies[each].keys}
         return [self._keys[key] for key in sorted(keys & self._keys.keys())]
 
+    async def _find_pools(self, client: Client) -> tuple[bytes, ...]:
+        pools = [pool for pool in (await all_pools(client))[1].values() if pool.status != "closed"]
+        return tuple(pool.asset for pool in pools if self._account in (pool.keeper, pool.regulator))
+
     async def _find_policies(self, client: Client, keys: set[bytes]) -> dict[bytes, Policy]:
-        found, after = dict[bytes, Policy](), b""
-        try:
-            while lines := (await client.rows(Table.ACCOUNTS, after=after)).lines:
-                found |= {account: Account.decode(row).policy for account, row in lines if any(x in row for x in keys)}
-                after = lines[-1][0]
-        except RequestFailed as error:
-            if error.code != "not_entitled":
-                raise
-            self._has_searched_all = False
-            positions = (await client.positions(self._account)).statement.lines
-            self._known = [*{*self._known, *(line.account for line in positions)}]
-            found = {account: Policy.decode((await client.party(account)).policy) for account in self._known}
+        """Return the policies that have any of these keys."""
+        proofs = self._proofs
+        search = partial(client.account_keys, self._account, [*proofs, *keys - proofs.keys()], [*proofs.values()])
+        found = {
+            line.account: Policy(line.threshold, tuple((each.key, each.weight) for each in line.keys), line.version)
+            for line in (await fetch_all_pages(search)).statement.lines
+        }
+        for account in self._named:
+            found[account] = Policy.decode((await client.party(account)).policy)
         return {account: policy for account, policy in found.items() if keys & dict(policy.keys).keys()}
 
 

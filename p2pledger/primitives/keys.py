@@ -5,15 +5,39 @@ Checking many signatures is the core's work (``core.verify_batch``); ``verify`` 
 
 from __future__ import annotations
 
+import re
 from dataclasses import field
+from hashlib import sha256
 
-from nacl.bindings import crypto_sign, crypto_sign_keypair, crypto_sign_seed_keypair
+from nacl.bindings import crypto_core_ed25519_is_valid_point, crypto_sign, crypto_sign_keypair, crypto_sign_seed_keypair
 
 from p2pledger import core
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import DELEGATION_TAG
 
 __all__ = ["Delegation", "Keypair", "verify"]
+
+
+def format_public_key(key: bytes) -> str:
+    """Return a key in hexadecimal, a hyphen, and its check digits: the first four bytes of its SHA-256 hash."""
+    return f"{key.hex()}-{sha256(key).hexdigest()[:8]}"
+
+
+def parse_public_key(text: str) -> bytes:
+    """Read a public key, with or without its check digits. Raises InvalidInput ``bad_key``.
+
+    Without check digits, one typing error in 16 goes unnoticed, because it gives another valid point.
+    """
+    hint = "Copy it again from 'p2pledger keys show FILE'"
+    if not re.fullmatch(r"[0-9a-fA-F]{64}(-[0-9a-fA-F]{8})?", text):
+        why = "a key has 64 hexadecimal digits, and may have a hyphen and 8 check digits"
+        raise InvalidInput(f"{text[:80]!r} is not a public key", why=why, hint=hint, code="bad_key")
+    key = bytes.fromhex(text[:64])
+    if not (format_public_key(key).startswith(text.lower()) and crypto_core_ed25519_is_valid_point(key)):
+        why = "it is no Ed25519 key, or its check digits do not match"
+        raise InvalidInput(f"key {text} is mistyped", why=why, hint=hint, code="bad_key")
+    return key
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +65,11 @@ class Keypair:
     def seed(self) -> bytes:
         """The 32 secret bytes, for key files."""
         return self._secret[:32]
+
+    @property
+    def checked_public_key(self) -> str:
+        """The public key for a policy: in hexadecimal, and with check digits that reveal a typing error."""
+        return format_public_key(self.public_key)
 
     def sign(self, message: bytes) -> bytes:
         """Return the 64-byte Ed25519 signature (RFC 8032) of ``message``."""

@@ -138,7 +138,7 @@ def test_the_depository_registers_a_customer_whose_key_the_broker_keeps(network)
 def test_she_refuses_an_account_that_has_known_another_key(network, history):
     """Its holder could have named guardians, signed drafts or affirmed trades, which would all outlast that key."""
     name, theirs = f"Eve {history}", keypair(network.cluster, NODE).public_key.hex()
-    hers = new_key(network, name).public_key.hex()
+    hers = new_key(network, name).checked_public_key
     account = network.do("open", opener=NODE, policy=f"1 of {theirs}" + f", {hers}" * (history == "shared")).made
     if history == "replaced":
         network.do("set_policy", account=account, policy=f"1 of {hers}")
@@ -219,7 +219,7 @@ def test_a_maker_admits_nobody_before_the_checker_approves(network):
     for name in ("maker", "checker"):
         network.run("node", "join", network.folder / "network.json", "-d", network.folder / name)
     account = network.do("open", opener=NODE, policy=f"1 of {keys['Ivy'].public_key.hex()}").made
-    policy = f"2 of {keys['maker'].public_key.hex()}, {keys['checker'].public_key.hex()}"
+    policy = f"2 of {keys['maker'].checked_public_key}, {keys['checker'].checked_public_key}"
     network.do("set_policy", account="CCDC", policy=policy)
     registration(network, "Ivy", account, "CCDC").save(file := network.folder / "ivy.draft")
     post = "draft", "post", file, "--by", "CCDC", "-d", network.folder / "maker"

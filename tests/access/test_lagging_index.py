@@ -40,7 +40,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
 
         def set_policy(*keys):
             with sync.connect(tmp_path / "B") as ledger:
-                policy = f"1 of {', '.join(each.public_key.hex() for each in keys)}"
+                policy = f"1 of {', '.join(each.checked_public_key for each in keys)}"
                 return ledger.do("set_policy", account="B", policy=policy).check().height
 
         async def ask_index(key):
@@ -111,7 +111,7 @@ async def test_the_index_of_a_development_cluster_asks_its_node_too(tmp_path, mo
         index = await connect_index(ledger.client)
         (tmp_path / "sitecustomize.py.on").touch()
         (
-            await ledger.do("set_policy", account="broker-1", policy=f"1 of {Keypair.generate().public_key.hex()}")
+            await ledger.do("set_policy", account="broker-1", policy=f"1 of {Keypair.generate().checked_public_key}")
         ).check()
 
         async def poll():

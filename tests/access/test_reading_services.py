@@ -122,7 +122,7 @@ def test_a_clerks_followed_export_ends_at_its_withdrawal(market):
     with sync.connect(home) as ledger, closing(Past.beside(home / "nodes/A")) as past:
         ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True)
         ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
-        added = ledger.do("set_policy", account="A", policy=f"1 of {own}, {clerk.public_key.hex()}").check()
+        added = ledger.do("set_policy", account="A", policy=f"1 of {own}, {clerk.checked_public_key}").check()
         wait_until(lambda: past.index.height, lambda found: found >= added.height)
         KeyFile("clerk", clerk).save(home / "keys/clerk.json")
         command = [sys.executable, "-m", "p2pledger", "report", "export", "movements", "--follow", "--every=1"]

@@ -192,7 +192,7 @@ async def test_a_fix_tenant_with_a_clerks_key_does_not_read_with_its_institution
     directory, clerk, own = market.home / "B", Keypair.from_seed(os.urandom(32)), key_of(market, "B")
     tenant = {"party": "B", "comp_id": "B", "sessions": [session("DESK", {"own": "B"})]}
     async with connect(directory) as ledger:
-        (await ledger.do("set_policy", account="B", policy=f"1 of {own}, {clerk.public_key.hex()}")).check()
+        (await ledger.do("set_policy", account="B", policy=f"1 of {own}, {clerk.checked_public_key}")).check()
         async with _connected(load_config(write_config(tmp_path, directory, tenant)).ledger, "B", clerk) as client:
             await client.assets()
             own = (await rotate(directory, "B", client, ledger.client)).new_key.hex()
@@ -208,7 +208,8 @@ def test_an_encrypted_key_is_replaced_in_all_accounts_that_it_controls(market, t
     (tmp_path / "C.json").write_text("a passphrase of the member")
     monkeypatch.setenv(PASSPHRASE_FILE_VARIABLE, str(tmp_path))
     ok("keys", "encrypt", market.home / "C" / "keys" / "C.json")
-    done = market.at("C", "keys", "rotate", "--overlap", 0)
+    ran = market.tried("C", "keys", "rotate", "--overlap", 0, "--json")
+    assert (ran.code, (done := ran.values)["is_complete"], joint in ran.talk) == (1, False, True)
     assert (own in done["accounts"], len(done["accounts"]), done["unchanged"]) == (True, 2, [joint])
     assert ok("keys", "show", done["path"])["protection"] == "encrypted"
 
@@ -227,12 +228,14 @@ def test_a_key_that_was_set_by_hand_opens_sessions_and_is_rotated_in_a_closed_ne
         ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True).check()
         ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
     with sync.connect(market.home / "D") as ledger:
-        missed = ledger.do("open", opener="D", policy=f"1 of {clerk['public_key']}").check().made
-    done = market.at("D", "keys", "rotate", "--new-key", new["path"], "--overlap", 0)
-    assert (done["path"], done["public_key"], done["searched_all"]) == (clerk["path"], new["public_key"], False)
-    assert (missed in done["accounts"], code_of("--account", "A")) == (False, "no_key")
-    done = market.at("D", "keys", "rotate", "--account", missed, "--overlap", 0)
-    assert (missed in done["accounts"], done["unchanged"]) == (True, [])
+        empty = ledger.do("open", opener="D", policy=f"1 of {clerk['public_key']}").check().made
+        policy = f"2 of {clerk['public_key']}, {key_of(market, 'A')}"
+        joint = ledger.do("open", opener="D", policy=policy).check().made
+    ran = market.tried("D", "keys", "rotate", "--new-key", new["path"], "--overlap", 0, "--json")
+    done = ran.values
+    assert (done["path"], done["public_key"]) == (clerk["path"], new["public_key"])
+    assert (ran.code, empty in done["accounts"], done["unchanged"]) == (1, True, [joint])
+    assert code_of("--account", "A") == "no_key"
     pay(market, "D", "D", "A", 1)
 
 

@@ -28,7 +28,7 @@ def connect_with(cluster, *keys):
 
 
 async def set_keys(ledger, *keys):
-    policy = f"1 of {', '.join(each.public_key.hex() for each in keys)}"
+    policy = f"1 of {', '.join(each.checked_public_key for each in keys)}"
     (await ledger.do("set_policy", account=MEMBER, policy=policy)).check()
 
 

@@ -268,7 +268,7 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
 
         async with site.gateway(*tenants), trio.open_nursery() as users:
             await play(1, "open", lambda holder: holder.before)
-            recovery = {"guardians": ["CCDC"], "policy": f"1 of {new.public_key.hex()}"}
+            recovery = {"guardians": ["CCDC"], "policy": f"1 of {new.checked_public_key}"}
             (await admin.do("start_recovery", account="broker-4", **recovery)).check()
             await cluster.fast_forward("61m")
             (await admin.do("start_recovery", account="broker-3", suspend=True, **recovery)).check()

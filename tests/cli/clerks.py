@@ -7,7 +7,8 @@ ANN, BEN = key("ann").public_key, key("ben").public_key
 
 
 def hire_clerks(cluster, folder):
-    cluster.ledger().do("set_policy", account="broker-1", policy=f"2 of {ANN.hex()}, {BEN.hex()}").check()
+    policy = f"2 of {key('ann').checked_public_key}, {key('ben').checked_public_key}"
+    cluster.ledger().do("set_policy", account="broker-1", policy=policy).check()
     for name in ("ann", "ben"):
         (folder / name / "keys").mkdir(parents=True, mode=0o700)
         KeyFile(name, key(name)).save(folder / name / "keys" / f"{name}.json")

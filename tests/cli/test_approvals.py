@@ -199,7 +199,7 @@ def test_clerks_of_an_institution_have_client_directories(tmp_path):
         for name in ("ann", "ben"):
             market.init(name, "--kind", "client")
             market.at(name, "node", "join", market.network)
-        keys = [KeyFile.load(tmp_path / x / "keys" / f"{x}.json").keypair.public_key.hex() for x in ("ann", "ben")]
+        keys = [KeyFile.load(tmp_path / x / "keys" / f"{x}.json").keypair.checked_public_key for x in ("ann", "ben")]
         market.healthy("A")
         market.at("A", "account", "set-policy", "--account", "A", "--policy", f"2 of {', '.join(keys)}")
         request = market.at("ann", "account", "open", "--opener", "A", "--policy", "1 of ann", "--for-approval")

@@ -10,6 +10,7 @@ from p2pledger.cli.output import say_refusal
 from p2pledger.cli.trading.market import operation_command
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason
 from p2pledger.primitives.schema.forms import operation_name
 from tests.cli.commands import Command
@@ -189,7 +190,8 @@ def test_somebody_new_signs_with_his_own_key(p2pledger: Command, place: tuple[st
     [line] = p2pledger("positions", "Harvest Fund", "--json", *place).values["lines"]
     assert (line["asset"], line["total"]) == (SHARE, 6)
     # Whose key is not here cannot be signed for, whatever one would like.
-    other = p2pledger("market", "open", "--opener", "CSDC", "--policy", f"1 of {'ab' * 32}", "--json", *place).values
+    absent = f"1 of {Keypair.generate().checked_public_key}"
+    other = p2pledger("market", "open", "--opener", "CSDC", "--policy", absent, "--json", *place).values
     stranger = p2pledger(*give, 1, "--source", other["object"], "--target", "broker-1", *place)
     assert stranger.code == 2
     assert "its keys are not available here" in stranger.talk
@@ -197,7 +199,7 @@ def test_somebody_new_signs_with_his_own_key(p2pledger: Command, place: tuple[st
     assert (forced.code, "unauthorised" in forced.data) == (1, True)
     assert "rule:  who signs transfer\n  next:  Omit --sign" in forced.talk
     # A refused operation has created nothing.
-    unsigned = ("market", "open", "--opener", "CSDC", "--policy", f"1 of {'cd' * 32}", "--sign", "broker-1", "--json")
+    unsigned = ("market", "open", "--opener", "CSDC", "--policy", absent, "--sign", "broker-1", "--json")
     for simulate in ((), ("--simulate",)):
         refused = p2pledger(*unsigned, *simulate, *place).values
         assert (refused["reason"], refused["object"]) == ("unauthorised", "")

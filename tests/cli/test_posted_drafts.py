@@ -151,7 +151,7 @@ def test_an_investor_without_a_session_signs_its_registration(
     cluster: sync.Cluster, p2pledger: Command, tmp_path: Path
 ) -> None:
     place, key, file = ("-d", cluster.directory), tmp_path / "erin.json", tmp_path / "erin.draft"
-    policy = "1 of " + p2pledger("keys", "new", key, "--json").values["public_key"]
+    policy = "1 of " + p2pledger("keys", "new", key, "--json").values["checked_public_key"]
     erin = p2pledger("market", "open", "--opener", "CSDC", "--policy", policy, *place, "--json").values["object"]
     ledger = cluster.ledger()
     entry = ledger.draft("register_party", sponsor="CSDC", party=erin, name="Erin", country="CN", roles="investor")

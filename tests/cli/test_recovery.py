@@ -29,9 +29,9 @@ def test_guardians_replace_a_stolen_key(cluster: sync.Cluster, p2pledger: Comman
     place, new, file = ("-d", cluster.directory), tmp_path / "broker-1.json", tmp_path / "recovery.draft"
     guardians = ("--guardian", "CCDC", "--guardian", "CSDC", "--guardian", "ICBC")
     assert "2 of " in p2pledger("recovery", "set", "broker-1", *guardians, "--may-suspend", *place).data
-    public = p2pledger("keys", "new", new, "--json").values["public_key"]
+    public = p2pledger("keys", "new", new, "--json").values["checked_public_key"]
     start = ("recovery", "start", "broker-1", *place, "--by", "CCDC", "--new-key")
-    assert "not an Ed25519 public key" in p2pledger(*start, public[1:]).talk
+    assert "is not a public key" in p2pledger(*start, public[1:]).talk
     assert "it takes 2 guardians" in p2pledger(*start, public).talk
     p2pledger(*start, public, "--by", "CSDC", "--suspend", "--draft", file)
     draft = p2pledger("draft", "post", file, "--by", "CCDC", *place, "--json").values["id"]
@@ -80,7 +80,7 @@ def past_views(ledger: sync.Ledger, reader: str, height: int) -> list[str]:
 def test_the_past_is_read_by_the_keys_and_roles_of_today(cluster: sync.Cluster, p2pledger: Command) -> None:
     everybody, new = cluster.ledger(), cluster.directory / "keys" / "new.json"
     height = everybody.transfer("broker-3", "broker-4", CASH, 1).height
-    public = p2pledger("keys", "new", new, "--name", "broker-3", "--json").values["public_key"]
+    public = p2pledger("keys", "new", new, "--name", "broker-3", "--json").values["checked_public_key"]
     with alone(cluster, "broker-3") as old, alone(cluster, "audit") as auditor:
         assert past_views(old, "broker-3", height) == past_views(auditor, "audit", height) == ["told"] * 2
         old.do("set_policy", account="broker-3", policy=f"1 of {public} version 2").check()

@@ -12,7 +12,8 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption, Only
 from p2pledger.cli.output import command, counted
-from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.names import account_named_by, read_policy_cards
+from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.sending import Sending
 from p2pledger.cli.shared.views import LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 from p2pledger.cli.trading.market import send_operation
@@ -30,7 +31,10 @@ app = typer.Typer(help="Replace lost or stolen keys.", no_args_is_help=True)
 _Sending = Annotated[Sending, Only("directory", "node", "timeout", "draft", "as_json", "for_approval")]
 ByOption = Annotated[list[str], typer.Option("--by", metavar="WHO", help="A signer; may be repeated.")]
 NewKeyOption = Annotated[
-    list[str], typer.Option("--new-key", metavar="KEY", help="A public key, or its key file; may be repeated.")
+    list[str],
+    typer.Option(
+        "--new-key", metavar="KEY", help="A key file, a card, or a key with its check digits; may be repeated."
+    ),
 ]
 NeededOption = Annotated[int, typer.Option("--keys-needed", min=1, help="The number of new keys that must sign.")]
 HoursOption = Annotated[
@@ -105,6 +109,7 @@ def start(
     suspend: Annotated[bool, typer.Option("--suspend", help="Suspend the current keys immediately.")] = False,
     *,
     sending: _Sending,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """As guardians, replace an account's keys. The new keys take effect after the account's time lock.
 
@@ -112,7 +117,8 @@ def start(
     Example: p2pledger account recovery start broker-1 --new-key new.json --by CCDC --by CSDC
     """
     fields = {"guardians": _listed(by), "policy": _policy(new_key, keys_needed), "suspend": str(suspend)}
-    _send("start_recovery", who, fields, sending)
+    with risk_scope(accept_risk):
+        _send("start_recovery", who, fields, sending)
 
 
 @app.command()
@@ -128,6 +134,7 @@ def order(
     lock_hours: HoursOption = 72,
     *,
     sending: _Sending,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """As two regulators, replace an account's keys. The new keys take effect after a time lock.
 
@@ -142,7 +149,8 @@ def order(
         digest = file_digest(file, "sha256").hexdigest()
     fields = {"authority": by[0], "approver": by[1], "document": digest, "lock_hours": str(lock_hours)}
     fields["policy"] = _policy(new_key, keys_needed)
-    _send("order_recovery", who, fields, sending)
+    with risk_scope(accept_risk):
+        _send("order_recovery", who, fields, sending)
 
 
 @app.command()
@@ -180,19 +188,19 @@ def _listed(names: Sequence[str]) -> str:
 
 
 def _policy(keys: Sequence[str], needed: int) -> str:
-    from nacl.bindings import crypto_core_ed25519_is_valid_point
-
+    """Return the policy of these keys. Its keys are checked when the operation is built."""
     from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.primitives.keys import parse_public_key
 
     found = []
     for key in keys:
-        if Path(key).exists() or not re.fullmatch("[0-9a-fA-F]+", key):
-            found.append(KeyFile.load(Path(key)).keypair.public_key.hex())
-        elif len(key) == 64 and crypto_core_ed25519_is_valid_point(bytes.fromhex(key)):
-            found.append(key)
+        if key.endswith(".toml"):
+            found.append(read_policy_cards(key)[0])
+        elif Path(key).exists() or not re.fullmatch("[0-9a-fA-F-]+", key):
+            found.append(KeyFile.load(Path(key)).keypair.checked_public_key)
         else:
-            hint = "Copy the line 'public key' of: p2pledger keys show FILE"
-            raise InvalidInput(f"{key[:8]}... is not an Ed25519 public key", hint=hint, code="bad_field")
+            parse_public_key(key)
+            found.append(key)
     return f"{needed} of {', '.join(found)}"
 
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, say
-from p2pledger.cli.shared.risks import warn
+from p2pledger.cli.output import ExitCode, command, counted, emit, say
 
 if TYPE_CHECKING:
     from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.cluster.key_rotation import Rotation
     from p2pledger.engine.signers.hardware import Pkcs11Token
 
 app = typer.Typer(help="Create, encrypt, rotate and inspect key files.", no_args_is_help=True)
@@ -177,7 +177,7 @@ def rotate(
     module: ModuleOption = "",
     token: TokenOption = "",
     accounts: Annotated[
-        list[str] | None, typer.Option("--account", help="An account of the key that a closed network does not list.")
+        list[str] | None, typer.Option("--account", help="An account that still has an earlier key of this file.")
     ] = None,
     overlap: Annotated[
         int, typer.Option("--overlap", min=0, max=86_400, help="Seconds for which both keys are valid.")
@@ -189,6 +189,7 @@ def rotate(
 
     The new key is protected like the old one. Running services change over by themselves.
     After an interruption the key file still works, and the same command finishes the rotation.
+    Exit code 1 if an old key stays in force, as in an account that also needs other holders' keys.
 
     \b
     Example: p2pledger keys rotate -d alpha
@@ -199,11 +200,7 @@ def rotate(
     done = rotate_key(
         directory, member, path=key, source=source, accounts=accounts or (), overlap_s=overlap, report=say
     )
-    for account in done.unchanged:
-        warn(f"account {account.hex()} still has an old key: change it with 'p2pledger account set-policy'")
-    if not done.has_searched_all:
-        warn("the network is closed, so only the party's accounts with holdings, and --account, were searched")
-        say("any other account still has the old key: rotate again, and name it with --account")
+    remaining = _find_remaining_powers(done, directory)
     if as_json:
         values = {
             "public_key": done.new_key.hex(),
@@ -212,12 +209,32 @@ def rotate(
             "retired": str(done.retired),
             "accounts": [each.hex() for each in done.accounts],
             "unchanged": [each.hex() for each in done.unchanged],
-            "searched_all": done.has_searched_all,
+            "is_complete": not remaining,
         }
         emit("p2pledger.keys.rotate/1", values)
     else:
         print(f"{done.new_key.hex()} signs for {counted(len(done.accounts), 'account')}")
     say(f"back up the new key. Keep {done.retired} while it has accounts, or confidential or RSCoin notes")
+    if remaining:
+        say("NOT COMPLETE: an old key is still in force")
+        for power, remedy in remaining:
+            say(f"  {power}\n    next: {remedy}")
+        raise SystemExit(ExitCode.FAILED)
+
+
+def _find_remaining_powers(done: Rotation, directory: Path) -> list[tuple[str, str]]:
+    """Return each thing that an old key can still do after a rotation, with the step that ends it."""
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.services.rscoin.wallet import has_notes
+
+    remedy = "change it with 'p2pledger account set-policy'. If your keys suffice, rotate again with --account"
+    remaining = [(f"it is in the policy of account {account.hex()}", remedy) for account in done.unchanged]
+    for asset in map(asset_text, done.pools):
+        remaining.append((f"it reads new notes of {asset}", f"p2pledger confidential replace-key {asset} WHO"))
+    if has_notes(directory / "rscoin", done.old_key):
+        remedy = f"pay them to yourself with 'p2pledger money rscoin pay --key {done.retired}'"
+        remaining.append(("it owns RSCoin notes", remedy))
+    return remaining
 
 
 @app.command()
@@ -285,7 +302,7 @@ def _show_new(key: KeyFile, path: Path, as_json: bool) -> None:
     _show(key, path, as_json)
     if not as_json:
         say("The key has no account yet. A member opens one, and registers it under a name:")
-        say(f"  p2pledger account open --opener MEMBER --policy '1 of {key.keypair.public_key.hex()}'")
+        say(f"  p2pledger account open --opener MEMBER --policy '1 of {key.keypair.checked_public_key}'")
         say(f"  p2pledger party register --sponsor MEMBER --party ACCOUNT --name {quote(key.name)} ...")
 
 
@@ -300,14 +317,21 @@ def _show(key: KeyFile, path: Path, as_json: bool) -> None:
     from p2pledger.primitives.names import genesis_account_id
 
     name, public_key, place = key.name, key.keypair.public_key.hex(), {}
+    checked = key.keypair.checked_public_key
     if isinstance(key.keypair, Pkcs11Key):
         place = {"module": key.keypair.location, "token": key.keypair.token.label, "label": key.keypair.label}
     if as_json:
         account = genesis_account_id(name).hex()  # A released field. The account exists only for a member of this name.
-        told = {"name": name, "public_key": public_key, "account": account, "path": str(path)}
+        told = {
+            "name": name,
+            "public_key": public_key,
+            "checked_public_key": checked,
+            "account": account,
+            "path": str(path),
+        }
         emit("p2pledger.keys/1", {**told, "protection": _protection(key), **place})
     else:
-        print(f"name        {name}\npublic key  {public_key}\nfile        {path}")
+        print(f"name        {name}\npublic key  {public_key}\nfor policy  {checked}\nfile        {path}")
         print(f"protection  {_protection(key)}")
         for field, value in place.items():
             print(f"{field:<12}{value}")

@@ -56,6 +56,7 @@ def read_policy_cards(policy: str) -> tuple[str, dict[bytes, str]]:
     """Replace each path of a card in a written policy by its member key. Also return the cards' names, by key."""
     from p2pledger.client.access.cards import parse_cards, read_toml
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.keys import format_public_key
 
     names: dict[bytes, str] = {}
 
@@ -64,29 +65,27 @@ def read_policy_cards(policy: str) -> tuple[str, dict[bytes, str]]:
         if len(cards) != 1 or not cards[0].member_key:
             raise InvalidInput("a card in a policy must have exactly one member key", where=path[0], code="bad_field")
         names[bytes.fromhex(cards[0].member_key)] = cards[0].name
-        return cards[0].member_key
+        return format_public_key(bytes.fromhex(cards[0].member_key))
 
     return re.sub(r"[^\s,]+\.toml(?![^\s,:])", member_key, policy), names
 
 
-async def with_key_names(client: Client, operation: Operation, names: Mapping[bytes, str]) -> Operation:
-    """Add the names from cards to a change of policy that gives none, if the rules in force store them."""
+async def with_key_names(client: Client, operation: Operation, *, names: Mapping[bytes, str]) -> Operation:
+    """Add the names from cards to a change of policy. They stay in the blocks for ever."""
     from dataclasses import replace
 
-    from p2pledger.cluster.rules import read_standing
     from p2pledger.primitives.chain.key_names import KeyName, find_name_fault
     from p2pledger.primitives.chain.transactions import SetPolicy
+    from p2pledger.primitives.errors import InvalidInput
 
-    if not isinstance(operation, SetPolicy) or operation.key_names:
-        return operation
-    named = replace(operation, key_names=tuple(KeyName(*each) for each in names.items()))
-    if named.min_rules_version() > (await read_standing(client)).in_force:
-        return operation
-    if fault := find_name_fault(named.key_names):
-        say(f"the cards' names are not used, because {fault}; give --key-names")
-        return operation
+    assert isinstance(operation, SetPolicy)
+    if operation.key_names or not names:
+        raise InvalidInput("--publish-names needs cards in --policy, and no --key-names", code="usage")
+    key_names = tuple(KeyName(*each) for each in names.items())
+    if fault := find_name_fault(key_names):
+        raise InvalidInput("the cards' names cannot be used", why=fault, hint="Give --key-names", code="bad_field")
     say(f"this publishes names in the ledger's blocks, for ever: {', '.join(names.values())}")
-    return named
+    return replace(operation, key_names=key_names)
 
 
 def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:

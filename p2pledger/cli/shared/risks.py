@@ -1,8 +1,9 @@
-"""The explicit confirmation of a change or genesis that could halt the network."""
+"""The explicit confirmation of a step that could halt the network, lock an account or leak an order."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import Annotated
 
 import typer
@@ -11,7 +12,7 @@ from p2pledger.cli.output import say
 
 AcceptRiskOption = Annotated[
     bool,
-    typer.Option("--accept-risk", help="Proceed despite the reported risk, such as a lost quorum or a leaked order."),
+    typer.Option("--accept-risk", help="Proceed despite the reported risk, such as a lost quorum or a mistyped key."),
 ]
 
 
@@ -28,6 +29,13 @@ def confirm(risks: Sequence[str], *, is_accepted: bool, override: str = "pass --
         raise InvalidInput(escape_invisible("; ".join(risks)), hint=hint, code="risk_not_accepted")
     for risk in risks:
         warn(risk)
+
+
+def risk_scope(is_accepted: bool) -> AbstractContextManager[None]:
+    """Return a context in which the library's own checks of risks follow ``--accept-risk``."""
+    from p2pledger.client.api.upgrade_risks import accept_risk
+
+    return accept_risk() if is_accepted else nullcontext()
 
 
 def warn(risk: str) -> None:

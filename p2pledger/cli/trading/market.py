@@ -27,7 +27,7 @@ from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names, read_policy_cards, with_key_names
-from p2pledger.cli.shared.risks import confirm, warn
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.cli.trading.spellings import SWITCH, OperationCommand, option_name, option_names
 from p2pledger.client.api.amendments import AMENDING_OPERATIONS, note_on_omitted_terms, with_current_terms
@@ -93,6 +93,10 @@ DraftFileOption = Annotated[
     typer.Option("--draft-file", metavar="FILE", help="Send nothing: write a draft that others can sign."),
 ]
 
+PublishNamesOption = Annotated[
+    bool, typer.Option("--publish-names", help="Name the keys after their cards. Names stay in the blocks for ever.")
+]
+
 SignOption = Annotated[
     list[str] | None,
     typer.Option("--sign", metavar="NAME", help="A signer; may be repeated. By default all required signers."),
@@ -139,33 +143,41 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     from p2pledger.client.api.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import placeholder
     from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field, merge_lists
-    from p2pledger.primitives.schema.forms import ListOf, Switch
+    from p2pledger.primitives.schema.forms import ListOf, SigningPolicy, Switch
 
     name, kind = operation.replace("_", "-"), OPERATIONS_BY_NAME[operation]
     lists = {item.name: item for item in kind.form if isinstance(item, ListOf)}
     has_on = any(item.name == "on" for item in kind.form)
+    has_policy = any(isinstance(item, SigningPolicy) for item in kind.form)
 
-    def run(sign: list[str] | None = None, *, sending: Sending, off: bool = False, **given: Any) -> None:
+    def run(
+        sign: list[str] | None = None,
+        *,
+        sending: Sending,
+        off: bool = False,
+        accept_risk: bool = False,
+        publish_names: bool = False,
+        **given: Any,
+    ) -> None:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
         fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
         if has_on:
             fields.setdefault("on", "off" if off else "on")
-        card_names = None
         amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None
         if operation == _MARGIN and fields.keys() & {"write_text", "document"}:
             amend = partial(with_text, path=fields.pop("write_text", None), document=fields.pop("document", None))
         elif operation == _MARGIN and (sending.draft is not None or sending.for_approval):
             amend = require_text_if_needed
-        if "policy" in fields:
+        if has_policy:
             fields["policy"], card_names = read_policy_cards(fields["policy"])
+            amend = partial(with_key_names, names=card_names) if publish_names else None
         if "text" in fields and operation == _APPEND:
             if "data" in fields:
                 raise InvalidInput("--text and --data exclude each other", hint="Leave one out", code="usage")
             fields["data"] = os.fsencode(fields.pop("text")).hex()
         try:
-            send_operation(
-                name, fields, sign, **asdict(sending), whole_units=whole_units, card_names=card_names, amend=amend
-            )
+            with risk_scope(accept_risk):
+                send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units, amend=amend)
         except InvalidInput as error:
             if operation == _APPEND and error.what.endswith("not valid for field data") and given[_FIELD + "data"]:
                 error.hint = "--data takes hexadecimal digits. Give text with --text"
@@ -192,6 +204,14 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
             for extra, asked in (("write_text", WriteTextOption), ("document", DocumentOption))
         ]
+    for extra, switch, applies in (
+        ("accept_risk", AcceptRiskOption, has_policy),
+        ("publish_names", PublishNamesOption, operation == "set_policy"),
+    ):
+        if applies:
+            parameters.append(
+                inspect.Parameter(extra, inspect.Parameter.KEYWORD_ONLY, default=False, annotation=switch)
+            )
     for extra, explained in EXTRA_FIELDS.get(operation, {}).items():
         metavar = SWITCH if extra == "otc" else "TEXT"
         text: Any = Annotated[str | None, typer.Option(option_name(extra), metavar=metavar, help=explained)]
@@ -303,7 +323,6 @@ def send_operation(
     whole_units: bool = False,
     once: str = "",
     for_approval: bool = False,
-    card_names: Mapping[bytes, str] | None = None,
     amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft. ``amend`` completes it."""
@@ -343,8 +362,6 @@ def send_operation(
         units, salt = replace(names, whole_units=whole_units), os.urandom(16)
         operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
         operation = await SideDefaults().apply(client, operation, texts)
-        if card_names:
-            operation = await with_key_names(client, operation, card_names)
         if amend:
             operation = await amend(client, operation)
         await warn_of_rivals(client, [operation], warn)
@@ -404,7 +421,7 @@ def send_operation(
             print(progress_text(order))
         if found:
             say(found)
-    if ending.code != 0:
+    if ending.code != 0 or found:
         raise SystemExit(1)
 
 

@@ -14,7 +14,7 @@ from p2pledger.cli.output import command, counted, emit, list_command, print_lis
 from p2pledger.cli.shared.approvals import ForApprovalOption, request_approval
 from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.cli.shared.waiting import print_waits, waits_for
@@ -56,29 +56,25 @@ def post(
 ) -> None:
     """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
 
-    Before it posts a regulatory order, it says who can read it. If the target can, a network that was founded closed
-    needs --accept-risk.
+    Before it posts a regulatory order, it says who can read it. If the target can, it needs --accept-risk.
 
     \b
     Example: p2pledger draft post trade.draft --by broker-1 --deadline 8h
     """
     import time
-    from contextlib import nullcontext
 
     from p2pledger.client.access.directory import ClusterState
-    from p2pledger.client.api import upgrade_risks
     from p2pledger.client.api.approvals import idempotency_key, unsigned_operations
     from p2pledger.client.api.drafts import Draft
 
     draft, cluster = Draft.load(file), ClusterState.load(sending.directory)
-    risk_scope = upgrade_risks.accept_risk() if accept_risk else nullcontext()
 
     async def step(drafts: PostedDrafts) -> Sequence[Operation]:
         return unsigned_operations(draft, drafts.client)
 
     if for_approval:
         terms = {"deadline": deadline, "once": idempotency_key([draft]), "draft_ids": [draft.id], "separate": separate}
-        with risk_scope:
+        with risk_scope(accept_risk):
             _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), **terms)
         return
 
@@ -88,7 +84,7 @@ def post(
             draft, account_named_by(drafts.names, by), deadline, now_ms, sign=not unsigned, separate=separate
         )
 
-    with risk_scope:
+    with risk_scope(accept_risk):
         _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout, accept_risk), sending.as_json)
 
 

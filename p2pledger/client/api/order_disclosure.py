@@ -6,17 +6,19 @@ target that reads it can move its units first. A draft file reaches the ledger o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import fetch_node_names
 from p2pledger.client.api.upgrade_risks import is_risk_accepted
 from p2pledger.primitives.codec import Fields, decode
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.schema.forms import Operation
 
 _ORDERS: Final = frozenset({"Order", "StopMarket", "OrderRecovery", "FreezeNotes", "SeizeNote"})
@@ -42,11 +44,24 @@ def restrictive_orders(operations: Iterable[Operation]) -> list[Operation]:
     return [each for each in operations if type(each).__name__ in _ORDERS and not getattr(each, "lifts", b"")]
 
 
+def require_no_posted_order(operation: str, fields: Mapping[str, Any], names: Names) -> None:
+    """Refuse a regulatory order in a ``post_draft`` or ``add_approval_step`` that is written out field by field."""
+    from p2pledger.primitives.chain.transactions import decode_operation
+    from p2pledger.primitives.notation.operations import parse_field
+    from p2pledger.primitives.notation.values import operation_kind
+
+    [field] = (each for each in operation_kind(operation).form if each.name == "operations")
+    for encoded in parse_field(field, fields["operations"], names) if fields.get("operations") else ():
+        with suppress(PeerFault):  # The ledger refuses a malformed operation.
+            if restrictive_orders([decode_operation(encoded)]):
+                hint = "Use 'p2pledger draft post' or --for-approval, which check who can read the order"
+                raise InvalidInput(f"{operation} could show a regulatory order to its target", hint=hint, code="usage")
+
+
 async def confirm_disclosure(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> None:
     """Warn who can read the regulatory orders among these operations, before they are posted.
 
-    If that may include a target, a network that was founded closed raises InvalidInput ``risk_not_accepted``, except
-    within ``accept_risk``. Other networks only warn, because released programs post orders there.
+    Raises InvalidInput ``risk_not_accepted`` if that may include a target, except within ``accept_risk``.
     """
     if not (orders := restrictive_orders(operations)):
         return
@@ -63,7 +78,7 @@ async def confirm_disclosure(client: Client, operations: Sequence[Operation], wa
         warn(f"regulators, auditors and the operators of nodes ({named}) can read a posted order")
         return
     risk = f"the target can read a posted order before it takes effect: {escape_invisible(reason)}"
-    if client.genesis.parameters.starts_closed and not is_risk_accepted():
+    if not is_risk_accepted():
         hint = (
             "Nothing was posted. Collect the signatures in a draft file, and send it with 'p2pledger draft send'. "
             "To post it anyway, use 'draft post --accept-risk' or p2pledger.accept_risk()"

@@ -46,12 +46,15 @@ _FILLED_FROM_RECORDS: Final = frozenset(
         "correct_instruction",
         "exercise_first_refusal",
         "reveal_secret",
-        "set_policy",
         "subscribe",
         "tag_along",
     ]
 )
 """The operations that ``_fill_from_records`` is applied to."""
+_WITH_POLICY: Final = frozenset({"open", "set_policy", "port_account", "start_recovery", "order_recovery"})
+"""The operations that give keys power over an account."""
+_POSTING: Final = frozenset({"post_draft", "add_approval_step"})
+"""The operations that publish other operations before those take effect."""
 _MAX_SIDES: Final = 4
 """The most instructions of one trade: a pair, and two linked sides."""
 _ACTING_FIELDS: Final = {"set_hold": "party", "cancel": "by", "correct_instruction": "by"}
@@ -229,6 +232,7 @@ def lookup_plan(operation: str) -> LookupPlan:
 
         complete_trading = with_trading_fields if name in TRADING_OPERATIONS else None
     encumbrances = only if isinstance(only := fields.get("only"), ListOf) else None
+    is_checked = name in _WITH_POLICY or name in _POSTING
     is_completed = name in _FILLED_FROM_RECORDS or (complete_trading and name != "cancel_trading_order")
     return LookupPlan(
         name,
@@ -237,7 +241,7 @@ def lookup_plan(operation: str) -> LookupPlan:
         [field.name for field in kind.form if isinstance(field, PublicKey)],
         encumbrances,
         complete_trading,
-        not (is_completed or encumbrances or "program" in fields),
+        not (is_checked or is_completed or encumbrances or "program" in fields),
     )
 
 
@@ -279,6 +283,14 @@ async def expand_references(
             given[field] = names.node_key(given[field]).hex()
     if plan.name in _FILLED_FROM_RECORDS:
         given = await _fill_from_records(client, names, plan.name, given)
+    if plan.name in _WITH_POLICY:
+        from p2pledger.client.api.new_keys import with_checked_policy
+
+        given = await with_checked_policy(client, names, plan.name, given, is_command=bool(TYPED_ARGUMENTS.get()))
+    if plan.name in _POSTING:
+        from p2pledger.client.api.order_disclosure import require_no_posted_order
+
+        require_no_posted_order(plan.name, given, names)
     return given, names
 
 
@@ -287,8 +299,6 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
     from p2pledger.client.api.subscribing import convert_quantities, require_reveal_due
     from p2pledger.client.api.voters import infer_voter_fields
 
-    if operation == "set_policy":
-        return await _add_policy_version(client, names, fields)
     if operation == "correct_instruction":
         identifier = await resolve_identifier(client, INSTRUCTION_KIND, fields.get(INSTRUCTION_KIND, ""))
         terms = (await client.instruction_terms(identifier)).statement
@@ -300,18 +310,6 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
         await require_reveal_due(client, names, fields)
     fields = await infer_voter_fields(client, names, operation, fields)
     return await convert_quantities(client, operation, fields)
-
-
-async def _add_policy_version(client: Queries, names: Names, fields: dict[str, Any]) -> dict[str, Any]:
-    """Add the account's next version to a policy that is written without one."""
-    from p2pledger.primitives.chain.transactions import SetPolicy
-    from p2pledger.primitives.notation.operations import parse_operation
-
-    operation, text = parse_operation("set_policy", fields, names), fields["policy"]
-    assert isinstance(operation, SetPolicy)
-    if not isinstance(text, str) or re.search(r" version \d+$", text.strip(), re.IGNORECASE):
-        return fields
-    return {**fields, "policy": f"{text.strip()} version {(await client.party(operation.account)).policy[2] + 1}"}
 
 
 def _with_counterparty(terms: InstructionTerms, names: Names, who: str) -> InstructionTerms:

@@ -41,7 +41,8 @@ def accept_risk() -> Iterator[None]:
     Elsewhere such a call raises InvalidInput ``risk_not_accepted``, since the ledger would halt. The block covers the
     task or thread that enters it and the tasks started in it, with all three clients.
 
-    It also lets a regulator post an order that its target could read.
+    It also lets a regulator post an order that its target could read, and skips the checks of a policy's new and
+    removed keys.
     """
     token = _is_risk_accepted.set(True)
     try:

@@ -49,6 +49,24 @@ class KeyLine:
 
 
 @dataclass(frozen=True, slots=True)
+class AccountKeysLine:
+    """An account with its signing policy."""
+
+    account: bytes
+    threshold: int
+    keys: tuple[KeyLine, ...]
+    version: int
+
+
+@dataclass(frozen=True, slots=True)
+class AccountKeys:
+    """A page of accounts with their policies. ``next`` is the cursor of the next page; empty after the last one."""
+
+    lines: tuple[AccountKeysLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class GuardiansLine:
     """An account's recovery policy: the guardians who may replace its keys, and their threshold and time lock."""
 

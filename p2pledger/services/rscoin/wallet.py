@@ -70,6 +70,17 @@ def receipt_of(data: bytes) -> Receipt:
         raise InvalidInput("this is not a receipt", why=fault.what, code="bad_receipt") from None
 
 
+def has_notes(folder: Path, key: bytes) -> bool:
+    """Return whether a key's wallets in this folder had notes to spend when they were last used."""
+    for path in folder.glob(f"*-{key.hex()[:16]}/purse"):
+        try:
+            if decoded(Purse, path.read_bytes()).notes:
+                return True
+        except PeerFault:
+            return True  # A damaged wallet may have some.
+    return False
+
+
 class Wallet:
     """The notes of one party's key in one money. Amounts are strings, ints or Decimals, in units of the money."""
 

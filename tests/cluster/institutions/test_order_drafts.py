@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger import InvalidInput, accept_risk, sync
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.primitives.codec import encode
 from tests.cluster.institutions.market import CASH, Market, market_in
 from tests.cluster.institutions.regulated import found
 from tests.services.web.conftest import bearer, served
@@ -96,6 +97,16 @@ def test_the_library_refuses_a_draft_that_the_target_must_sign(closed: Market, c
     assert "the target can read" in caplog.text
 
 
+def test_an_order_cannot_be_posted_field_by_field(closed: Market) -> None:
+    with sync.connect(closed.home / "FSA") as ledger:
+        order = ledger.operation("order", authority="FSA", approver="Court", power="freeze", party="A")
+        fields = {"by": "FSA", "operations": [encode(order.values()).hex()]}
+        with pytest.raises(InvalidInput, match="to its target"):
+            ledger.do("post_draft", expires_ms="1h", **fields)
+        with pytest.raises(InvalidInput, match="to its target"):
+            ledger.do("add_approval_step", approval="5a" * 32, rest="00" * 32, **fields)
+
+
 def put_court_in_custody(closed: Market) -> None:
     with sync.connect(closed.home / "FSA") as ledger:
         custody = {"account": "Court", "owner": "Court", "custodian": "Elm", "tier": "investor", "kind": "own"}
@@ -137,8 +148,8 @@ def test_the_successor_of_an_expelled_custodian_can_read_the_order_against_it(ma
 
 
 @pytest.mark.slow
-def test_an_open_network_warns_of_posting_and_a_file_stays_private(market: Market, tmp_path) -> None:
-    found(market)
+def test_an_open_network_refuses_posting_and_a_file_stays_private(market: Market, tmp_path) -> None:
+    found(market, "--access", "open")
     with served(market.folder("A")) as web:
         web.reach(1)
         fields = {"authority": "FSA", "approver": "Court", "power": "freeze", "party": "Birch"}
@@ -158,4 +169,4 @@ def test_an_open_network_warns_of_posting_and_a_file_stays_private(market: Marke
 
     market.at("FSA", *FREEZE, "--party", "Birch", "--draft", file := tmp_path / "again.draft")
     done = market.tried("FSA", "draft", "post", file, "--by", "FSA")
-    assert (done.code, "warning: the target can read" in done.talk, "open network" in done.talk) == (0, True, True)
+    assert (done.code, "open network" in done.talk, posted(market)) == (2, True, [])

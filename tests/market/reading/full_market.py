@@ -34,6 +34,7 @@ from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfer
 from p2pledger.primitives.market.trading import AdmitTrader, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.rates import NO_RATE
+from tests.market import small_market
 from tests.market.authority import by_authority
 from tests.market.credit_world import grant
 from tests.market.features.approvals.requests import requesting
@@ -179,6 +180,7 @@ def market():
         **{f"{name}()": {"first_day": 0, "last_day": 99_999} for name in ("firm_trades", "booked_trade_lists")},
         "side_answers()": {"operations": (encode(purchase().values()),)},
         "route()": {"payer": ALICE, "payee": BOB, "amount": 1, "source": CASH, "offers": ()},
+        "account_keys()": {"keys": tuple(small_market.key(name).public_key for name in OTHERS), "signatures": (),},
         "nearest_party()": {"name": "alise"},
         "published_values()": {"publisher": ALICE, "name": ""},
         "reader": account("regulator"), "account": POOL,

@@ -24,6 +24,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import Value, encode
+from p2pledger.primitives.hashing import KEY_CHECK_TAG
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
 from p2pledger.primitives.market.drafts import PostDraft
 from p2pledger.primitives.market.escrow import OpenEscrow
@@ -33,6 +34,7 @@ from p2pledger.primitives.market.parties import AccountKind, IssueClaim, Registe
 from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfers
 from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.keys import AccountKeys
 from p2pledger.primitives.responses.trading import VenueStanding
 from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
 from tests.market.authority import by_authority
@@ -247,6 +249,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "rivals": ((trade.id,),),
         "frozen_units": ((ALICE,), b""),
         "key_names": (ALICE,),
+        "account_keys": (ALICE, (), (), b""),
         "labels": ((ALICE,),),
         "customer_holdings": (ALICE, b""),
         "record_summaries": ((repo.id, loan.id),),
@@ -335,6 +338,21 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     assert unpack(Shortages, data).lines == (), "what Carol lacks would tell that Alice has enough"
     for name in ("instructions", "orders", "order_records", "settled", "shortages"):
         assert len(told[name, "alice"]) > len(told[name, "carol"]), name
+
+
+def test_only_the_holder_of_a_key_finds_it_in_the_accounts_of_strangers(closed: World) -> None:
+    carol, block = account("carol"), BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
+
+    def listed(*signatures: bytes) -> set[bytes]:
+        asked = carol, (key("alice").public_key,), signatures, b""
+        data = views.view(closed.version, block, key("carol").public_key, "account_keys", asked)
+        return {line.account for line in unpack(AccountKeys, data).lines}
+
+    assert listed() == {carol}
+    assert listed(key("alice").sign(KEY_CHECK_TAG + carol)) >= {carol, ALICE}
+    for wrong in (key("carol").sign(KEY_CHECK_TAG + carol), key("alice").sign(KEY_CHECK_TAG + ALICE)):
+        with pytest.raises(views.NoView, match="is wrong"):
+            listed(wrong)
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from p2pledger.cli.app import app
 from p2pledger.cli.oversight import reports
 from p2pledger.cli.usage import narrowed
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.keys import Keypair, format_public_key
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.web.app import RESOURCES
@@ -186,7 +186,7 @@ def test_the_operators_session_with_the_node_tells_a_reader_no_more_than_its_own
     assert "would reveal another row" in web.get(f"proofs/holdings/{empty.hex()}/{CNY}", status=403, **own)["detail"]
 
     # The owner of an account signs its porting first, and would pay the fee.
-    port = {"account": second.hex(), "custodian": "broker-4", "policy": f"1 of {key.hex()}"}
+    port = {"account": second.hex(), "custodian": "broker-4", "policy": f"1 of {format_public_key(key)}"}
     body = json.dumps({"operations": [{"operation": "port_account", "fields": port}]}).encode()
     told = web.ask("/api/v1/drafts", "POST", body, **stranger)[1]
     assert [mark in told for mark in (b"Erin", erin.hex().encode())] == [False, False]

@@ -13,10 +13,14 @@ from p2pledger.market.feature import (
 from p2pledger.market.features.recovery import indexes, porting, reports, rules, views
 from p2pledger.market.features.recovery.causes import CAUSES
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
     Account,
+    Blob,
+    PublicKey,
 )
+from p2pledger.primitives.schema.forms import ListOf
 
 _NO_UNITS: Final = NotApplicable("it changes keys and custodians, and a ported holding moves at once")
 
@@ -25,7 +29,20 @@ RECOVERY: Final = Feature(
     rows=(rules.GuardiansRow, rules.GuardiansChange, rules.RecoveryRow, RecoveredRow),
     rules={**porting.RULES, **rules.RULES},
     scheduled_tasks={DueKind.RECOVERY: rules.complete_recovery, DueKind.GUARDIANS: rules.change_guardians},
-    views=(View("recovery", views.recovery, (Account("account"),), Tells.OWN),),
+    views=(
+        View("recovery", views.recovery, (Account("account"),), Tells.OWN),
+        View(
+            "account_keys",
+            views.account_keys,
+            (
+                Account("party"),
+                ListOf("keys", PublicKey("key"), 0, views.MAX_SEARCHED_KEYS),
+                ListOf("signatures", Blob("signature", 64, 64), 0, views.MAX_SIGNATURES),
+                CURSOR,
+            ),
+            Tells.OWN,
+        ),
+    ),
     indexes=(indexes.PENDING_RECOVERIES, indexes.GUARDIANS_CHANGES),
     invariants=(),
     encumbrancers=_NO_UNITS,

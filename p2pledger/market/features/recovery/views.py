@@ -3,17 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
+from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.features.recovery.rules import GuardiansChange, RecoveryRow, guardians_of, pending_recovery
 from p2pledger.market.holdings.due import DueItem, DueKind
-from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.budget import Pager, cursor_of, page_of
 from p2pledger.market.rule import require_account
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.hashing import KEY_CHECK_TAG
+from p2pledger.primitives.keys import verify
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.responses.keys import GuardiansLine, KeyLine, Recovery, RecoveryLine
+from p2pledger.primitives.responses.keys import (
+    AccountKeys,
+    AccountKeysLine,
+    GuardiansLine,
+    KeyLine,
+    Recovery,
+    RecoveryLine,
+)
 from p2pledger.primitives.responses.views import TaskLine
 
-__all__ = ["recovery", "recovery_tasks"]
+__all__ = ["account_keys", "recovery", "recovery_tasks"]
+
+MAX_SEARCHED_KEYS: Final = 1_024
+MAX_SIGNATURES: Final = 2
+_SCANNED_ACCOUNTS: Final = 20_000
+"""The number of accounts after which a page of ``account_keys`` ends, however few it lists."""
 
 
 def recovery(read: Reading, fields: Fields) -> Recovery:
@@ -36,6 +53,41 @@ def recovery(read: Reading, fields: Fields) -> Recovery:
     suspended, latest = ((), ()) if row is None else (row.suspended, (_line(row),))
     policy = suspended[0] if suspended else require_account(books, account).policy
     return Recovery(account, policy.threshold, _keys(policy), bool(suspended), tuple(policies), latest)
+
+
+def account_keys(read: Reading, fields: Fields) -> AccountKeys:
+    """The policies of a party's accounts, and of all other accounts that have one of the keys.
+
+    An account that the reader may not read is listed only for a key that has signed the request. The signatures are
+    those of the first keys, over ``p2pl.kc1`` and the party's account.
+    """
+    party, keys = fields.binary("party", 32), fields.binaries("keys", 32, most=MAX_SEARCHED_KEYS)
+    signatures, after = fields.binaries("signatures", 64, most=MAX_SIGNATURES), cursor_of(fields)
+    read.scope.require("the keys of", [party])
+    own, wanted, proved = set(read.accounts(party)), set(keys), set[bytes]()
+    if len(signatures) > len(keys):
+        raise NoView("not_entitled", "there are more signatures than keys")
+    for key, signature in zip(keys, signatures, strict=False):
+        if not verify(key, signature, KEY_CHECK_TAG + party):
+            raise NoView("not_entitled", f"the signature of key {key.hex()} is wrong")
+        proved.add(key)
+
+    def is_listed(account: bytes, policy: Policy) -> bool:
+        held = {key for key, _ in policy.keys}
+        return bool(held & proved or ((account in own or held & wanted) and read.scope.may_read(account)))
+
+    pager = Pager(read, max_rows=_SCANNED_ACCOUNTS)
+    if keys:  # No index maps keys to accounts.
+        rows = pager.rows(read.books.rows(Account, after=after or None))
+    else:
+        rows = ((account, require_account(read.books, account)) for account in sorted(own))
+    found = (
+        AccountKeysLine(account, row.policy.threshold, _keys(row.policy), row.policy.version)
+        for account, row in rows
+        if is_listed(account, row.policy)
+    )
+    lines, following = page_of(found, lambda line: line.account, after)
+    return AccountKeys(lines, following or pager.next)
 
 
 def recovery_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator[TaskLine]:

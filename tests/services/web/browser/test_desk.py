@@ -12,6 +12,7 @@ from p2pledger import sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.cluster.index_folder import folder_of
+from p2pledger.primitives.keys import format_public_key
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.web.guard import Reach
@@ -88,7 +89,7 @@ def office(driver, tmp_path):
         assert all(each.check() for each in ledger.each_of(steps))
         names = [{"key": each.hex(), "name": name.title()} for name, each in KEYS.items()]
         done = ledger.do(
-            "set_policy", account=US, key_names=names, policy=f"2 of {', '.join(map(bytes.hex, KEYS.values()))}"
+            "set_policy", account=US, key_names=names, policy=f"2 of {', '.join(map(format_public_key, KEYS.values()))}"
         ).check()
         with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web:
             web.reach(done.height)
@@ -289,7 +290,11 @@ def test_an_import_is_a_table_of_trades_and_other_steps_show_their_terms(closed,
     terms = {"assets": BOND, "record_day": steps[0][1]["settle_day"], "closes_ms": "20d"}
     vote = closed.ledger().do("call_vote", by="CCDC", question="Extend the maturity?", **terms).check().made
     ballot = {"by": US, "vote": vote, "asset": BOND, "choices": "for", "holder": US}
-    policy = {"account": US, "policy": f"1 of {KEYS['ann'].hex()}", "key_names": f"{KEYS['ann'].hex()},Ann Lee"}
+    policy = {
+        "account": US,
+        "policy": f"1 of {format_public_key(KEYS['ann'])}",
+        "key_names": f"{KEYS['ann'].hex()},Ann Lee",
+    }
     closed.ledger().do("issue", asset=BOND, target="CCDC", amount=100).check()
     offered = {"security": BOND, "quantity": 100, "price": "99.5", "money": CASH, "closes_ms": "3d"}
     offering = closed.ledger().do("open_offering", by="CCDC", registration="R-1", **offered).check().made

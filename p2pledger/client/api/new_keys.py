@@ -1,0 +1,96 @@
+"""Checks the keys of a written policy, before an operation gives them power over an account.
+
+The ledger takes any 32 bytes as a key, because a key may be in a safe, or with a clerk who signs later. So only the
+client can see a typing error, which would lock the account. A key is trusted if it comes from a key file or a card, has
+its check digits, or is already in the account's policy.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Collection
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.upgrade_risks import is_risk_accepted
+from p2pledger.primitives.chain.transactions import Open, SetPolicy
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import parse_public_key
+from p2pledger.primitives.notation.operations import parse_field
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Account, SigningPolicy, operation_name
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Queries
+    from p2pledger.primitives.notation.values import Names
+
+_WRITTEN_KEY: Final = re.compile(r"(?<![^\s,])(?P<key>[0-9a-fA-F]{64})(?P<check>-[0-9a-fA-F]+)?(?![^\s,:])")
+_MAX_SHOWN_ACCOUNTS: Final = 10
+_OVERRIDE: Final = "--accept-risk or p2pledger.accept_risk() skips this check"
+
+
+async def with_checked_policy(
+    client: Queries, names: Names, operation: str, fields: dict[str, Any], *, is_command: bool
+) -> dict[str, Any]:
+    """Return an operation's fields with the policy in its plain notation, and with the version of ``set_policy``.
+
+    Raises InvalidInput ``bad_key``, or ``risk_not_accepted`` if a key may be mistyped or a removed one stays in force.
+    """
+    if not isinstance(written := fields.get("policy"), str):
+        return fields
+    text = _WRITTEN_KEY.sub(r"\g<key>", written).strip()
+    policy: Policy = parse_field(SigningPolicy("policy"), text, names)
+    account, before = b"", None
+    if fields.get("account"):
+        account = parse_field(Account("account"), fields["account"], names)
+        before = Policy.decode((await client.party(account)).policy)
+    unchecked = _find_unchecked_keys(written, {*names.keys.values(), *dict(before.keys if before else ())})
+    # A program passes keys that nobody has typed, and a new account is empty. It must sign to be registered.
+    if unchecked and (is_command or operation != operation_name(Open)):
+        _confirm(
+            f"key {unchecked[0].hex()} has no check digits, and a typing error in it could lock the account",
+            "Give the key as 'p2pledger keys show' prints it for policies, which is Keypair.checked_public_key, "
+            "or give its card or the name of its key file",
+        )
+    if before is None or operation != operation_name(SetPolicy):
+        return {**fields, "policy": text}
+    if others := await _find_other_accounts(client, account, dict(before.keys).keys() - dict(policy.keys).keys()):
+        more = f" and {len(others) - _MAX_SHOWN_ACCOUNTS} more" if others[_MAX_SHOWN_ACCOUNTS:] else ""
+        listed = ", ".join(each.hex() for each in others[:_MAX_SHOWN_ACCOUNTS]) + more
+        _confirm(
+            f"a removed key would still sign for the party's other accounts: {listed}",
+            "Change their policies first, or replace your own key in all accounts with 'p2pledger keys rotate'",
+        )
+    has_version = re.search(r" version \d+$", text, re.IGNORECASE)
+    return {**fields, "policy": text if has_version else f"{text} version {before.version + 1}"}
+
+
+def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:
+    """Return the unknown keys that have no check digits. Raises InvalidInput ``bad_key`` for one that is wrong."""
+    unchecked = []
+    for found in _WRITTEN_KEY.finditer(written):
+        if found["check"]:
+            parse_public_key(found[0])
+        elif bytes.fromhex(found["key"]) not in known:
+            unchecked.append(parse_public_key(found[0]))
+    return unchecked
+
+
+async def _find_other_accounts(client: Queries, party: bytes, keys: set[bytes]) -> list[bytes]:
+    """Return a party's further accounts that have any of these keys; none if ``party`` is an ordinary account."""
+    try:
+        lines = (await fetch_all_pages(partial(client.account_keys, party))).statement.lines if keys else ()
+    except RequestFailed as error:
+        if error.code != "not_entitled":  # Somebody else writes the draft, for a signer who cannot connect.
+            raise
+        return []
+    return [line.account for line in lines if line.account != party and any(each.key in keys for each in line.keys)]
+
+
+def _confirm(risk: str, remedy: str) -> None:
+    if not is_risk_accepted():
+        raise InvalidInput(risk, hint=f"Nothing was sent. {remedy}. {_OVERRIDE}", code="risk_not_accepted")
+    logging.getLogger("p2pledger").warning("%s", risk)

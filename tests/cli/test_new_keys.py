@@ -1,0 +1,141 @@
+"""A change of keys neither locks an account nor leaves a removed key in force."""
+
+import pytest
+
+from p2pledger import Draft, InvalidInput, Keypair, accept_risk, sync
+from p2pledger.client.access.cards import InstitutionCard
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.client.api import references
+from p2pledger.primitives.keys import parse_public_key
+from p2pledger.primitives.names import genesis_account_id
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.schema.forms import SigningPolicy
+
+NEW = Keypair.from_seed(b"a key in a safe".ljust(32))
+REGULATORS = {"authority": "CSDC", "approver": "CCDC", "document": "5a" * 32}
+CHANGES = {
+    "set_policy": {"account": "broker-1"},
+    "port_account": {"account": "broker-1", "custodian": "broker-2"},
+    "start_recovery": {"account": "broker-1", "guardians": "CCDC"},
+    "order_recovery": {"account": "broker-1", "lock_hours": "72", **REGULATORS},
+}
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with sync.Cluster(1, seed=7, processes=False) as running:
+        yield running
+
+
+@pytest.fixture
+def run(cluster, p2pledger):
+    return lambda *words: p2pledger(*words, "-d", cluster.directory)
+
+
+def typing_errors(text):
+    """Yield a key with each wrong digit in each place."""
+    for at, right in enumerate(text):
+        yield from (text[:at] + wrong + text[at + 1 :] for wrong in "0123456789abcdef" if wrong != right)
+
+
+def is_read(text):
+    try:
+        return bool(parse_public_key(text))
+    except InvalidInput:
+        return False
+
+
+UNNOTICED = next(filter(is_read, typing_errors(NEW.public_key.hex())))
+"""A mistyped key that is a valid point, and so looks like somebody's key."""
+
+
+def keys_of(cluster, party):
+    return {line.key for line in cluster.ledger().recovery(party).keys}
+
+
+def test_check_digits_reveal_every_wrong_digit():
+    assert (
+        parse_public_key(NEW.checked_public_key) == parse_public_key(NEW.checked_public_key.upper()) == NEW.public_key
+    )
+    assert not any(map(is_read, typing_errors(NEW.checked_public_key)))
+
+
+def test_every_operation_with_a_policy_is_checked():
+    kinds = {name for name, kind in OPERATIONS_BY_NAME.items() if SigningPolicy in map(type, kind.form)}
+    assert kinds == references._WITH_POLICY == {"open", *CHANGES}
+
+
+@pytest.mark.parametrize("operation", CHANGES)
+def test_the_library_refuses_a_key_that_may_be_mistyped(cluster, operation):
+    ledger, fields = cluster.ledger(), CHANGES[operation]
+    own = cluster.ledger().recovery("broker-1").keys[0].key.hex()
+    for policy, code in (
+        (f"1 of {UNNOTICED}", "risk_not_accepted"),
+        (f"2 of {own}:2, {UNNOTICED}:1", "risk_not_accepted"),  # The spare key would be missing when it is needed.
+        (f"1 of {UNNOTICED}{NEW.checked_public_key[64:]}", "bad_key"),
+        (f"2 of {NEW.checked_public_key}", "bad_policy"),
+        (f"2 of {NEW.checked_public_key}, {NEW.checked_public_key}", "bad_policy"),
+    ):
+        for call in (ledger.do, ledger.draft):
+            with pytest.raises(InvalidInput) as caught:
+                call(operation, policy=policy, **fields)
+            assert caught.value.code == code
+    checked = ledger.operation(operation, policy=f"2 of {own},{NEW.checked_public_key}:2", **fields)
+    with accept_risk():
+        plain = ledger.operation(operation, policy=f"2 of {own},{NEW.public_key.hex()}:2", **fields)
+    assert dict(checked.policy.keys) == dict(plain.policy.keys) == {bytes.fromhex(own): 1, NEW.public_key: 2}
+
+
+def test_commands_refuse_a_key_that_may_be_mistyped(cluster, run, tmp_path):
+    before, policy = keys_of(cluster, "broker-2"), ("--policy", f"1 of {UNNOTICED}")
+    change = ("account", "set-policy", "--account", "broker-2", *policy)
+    for words in (
+        change,
+        (*change, "--for-approval"),
+        (*change, "--draft", tmp_path / "change.draft"),
+        ("account", "open", "--opener", "broker-2", *policy),
+        ("account", "port", "--account", "broker-2", "--custodian", "broker-1", *policy),
+        ("account", "recovery", "start", "broker-2", "--by", "CCDC", "--new-key", UNNOTICED),
+    ):
+        done = run(*words, "--json")
+        assert (done.code, done.values["code"]) == (2, "risk_not_accepted"), words
+    assert (keys_of(cluster, "broker-2"), list(tmp_path.iterdir())) == (before, [])
+    assert run("account", "open", "--opener", "broker-2", *policy, "--accept-risk").code == 0
+
+
+def test_a_program_cannot_open_an_account_for_bytes_that_are_no_key(cluster):
+    no_key = next(text for text in typing_errors(NEW.public_key.hex()) if not is_read(text))
+    with pytest.raises(InvalidInput, match="mistyped"):
+        cluster.ledger().do("open", opener="CSDC", policy=f"1 of {no_key}")
+
+
+def test_the_key_that_keys_show_prints_is_taken(cluster, run, p2pledger, tmp_path):
+    KeyFile("safe", NEW).save(path := tmp_path / "safe.json")
+    [line] = [each for each in p2pledger("keys", "show", path).data.splitlines() if each.startswith("for policy")]
+    assert run("account", "set-policy", "--account", "broker-3", "--policy", f"1 of {line.split()[-1]}").code == 0
+    assert keys_of(cluster, "broker-3") == {NEW.public_key}
+
+
+def test_a_cards_name_is_published_only_when_asked(cluster, run, tmp_path):
+    card = InstitutionCard("Nora Quill", "client", member_key=NEW.public_key.hex())
+    (path := tmp_path / "card.toml").write_text(card.toml())
+    change = ("account", "set-policy", "--account", "ICBC", "--policy", f"1 of ICBC, {path}")
+    for more, names in ((), []), (("--publish-names",), ["Nora Quill"]):
+        assert run(*change, *more, "--draft", draft := tmp_path / "change.draft").code == 0
+        assert [each.name for each in Draft.load(draft).transaction.operations[0].key_names] == names
+    assert run(*change[:-1], "1 of ICBC", "--publish-names").code == 2
+
+
+def test_a_key_leaves_a_partys_other_accounts_first(cluster, run):
+    ledger, [old] = cluster.ledger(), keys_of(cluster, "broker-4")
+    second = ledger.do("open", opener="broker-4", policy="1 of broker-4").check().made
+    ledger.do("register_account", account=second, owner="broker-4", custodian="CSDC", tier="broker", kind="own").check()
+
+    def replace_key(account):
+        return run("account", "set-policy", "--account", account, "--policy", f"1 of {NEW.checked_public_key}")
+
+    done = replace_key("broker-4")
+    assert (done.code, second in done.talk, keys_of(cluster, "broker-4")) == (2, True, {old})
+    assert [replace_key(each).code for each in (second, "broker-4")] == [0, 0]
+    lines = ledger.portal.call(ledger.inner.client.account_keys, genesis_account_id("broker-4")).statement.lines
+    assert [[each.key for each in line.keys] for line in lines] == [[NEW.public_key]] * 2
