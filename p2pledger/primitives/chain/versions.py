@@ -219,6 +219,8 @@ class Gate(Enum):
 
     MESSAGE_DEFINITIONS = 9, "A bylaw that names ISO 20022 or FIX definitions must be well formed."
 
+    GUARDED_AMENDMENTS = 10, "An amendment can name the terms that it replaces, and is refused if they have changed."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description
