@@ -3,7 +3,7 @@
 Data go to stdout, messages to stderr. SIGTERM interrupts a command like Ctrl-C. Exit codes:
 
     0  done                       5  timed out
-    1  a check failed             6  no node is current
+    1  failed, or not complete    6  no node is current
     2  wrong usage                70 internal error
     3  bad configuration          130 interrupted (Ctrl-C)
     4  cannot connect

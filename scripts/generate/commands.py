@@ -47,6 +47,7 @@ Such a command spells some options more plainly than the fields of its operation
 
 A final transaction may not have its whole effect yet, as when only one side has cancelled a trade. The command then
 prints `waits for ...`, and has the same phrases in the JSON field `waits_for`. Its exit code is still 0.
+A command that leaves out part of its own work, or must be run again, exits with a failure after its output.
 
 Files that can hold business data, such as exports, proofs, messages and drafts, are private: mode 600, in new folders
 of mode 700. To share them with a group, write them into a set-group-ID folder (`chmod 2750`).
@@ -72,7 +73,7 @@ that a spreadsheet would execute as a formula gets a leading apostrophe. Totals 
 
 MEANINGS = {
     "OK": "done",
-    "FAILED": "a check failed, or a refusal",
+    "FAILED": "a refusal, a check that failed, or work that is not complete",
     "USAGE": "wrong usage",
     "CONFIGURATION": "bad configuration",
     "UNREACHABLE": "cannot connect",

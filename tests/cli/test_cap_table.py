@@ -103,7 +103,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         investor = f"{ledger.names().accounts['Investor Three'].hex()}=Investor Three"
         copy = "import", tmp_path / "export.zip", "--company", "Copy", "--party", investor, "--register", "CSDC", *money
         keeper = (cluster.directory / "keys/CSDC.json").rename(tmp_path / "CSDC.json")
-        waiting = run(*copy, "--json").values
+        waiting = run(*copy, "--json", code=1).values
         assert (waiting["is_complete"], [*waiting["drafts"].values()]) == (False, [["CSDC"]] * 2)
         keeper.rename(cluster.directory / "keys/CSDC.json")
         for draft in waiting["drafts"]:

@@ -84,17 +84,19 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         issuing = "issue", "broker-1", MONEY, "0.25", "--once", "I-1"
         assert run(*issuing) == run(*issuing)
         kill("seal", "close", "PBOC", MONEY)
-        closing = run("close", "PBOC", MONEY, "--receipt", receipt)
+        closing = run("close", "PBOC", MONEY, "--receipt", receipt, code=1)
         assert (closing["payments"], len(closing["silent"]), closing["total"]) == (2, 1, "600.25")
-        assert len(run("resume", "PBOC", MONEY)["unreached"]) == 1
+        assert len(run("resume", "PBOC", MONEY, code=1)["unreached"]) == 1
         assert run("collect", "broker-2", MONEY)["amount"] == "100.00"
         assert run("balance", "broker-1", MONEY)["spendable"] == "300.00"
         rotating = "keys", "rotate", "--overlap", 0, "--json", "-d", directory
-        former, retired = (json.loads(p2pledger(*rotating, name).data)["retired"] for name in ("PBOC", "broker-1"))
+        rotations = [p2pledger(*rotating, name) for name in ("PBOC", "broker-1")]
+        assert [(each.code, "it owns RSCoin notes" in each.talk) for each in rotations] == [(0, False), (1, True)]
+        former, retired = (each.values["retired"] for each in rotations)
         receipt = run("pay", "broker-1", "broker-1", MONEY, "300", "--key", retired)["receipt"]
         assert run("receive", "broker-1", MONEY, receipt)["amount"] == "300.00"
         # They obey the bank's new key.
-        wait_until(lambda: len(run("resume", "PBOC", MONEY)["unreached"]), lambda count: count == 1)
+        wait_until(lambda: len(run("resume", "PBOC", MONEY, code=1)["unreached"]), lambda count: count == 1)
         wait_until(
             lambda: trio.run(refusal_of_seal, directory, mintette, former), lambda found: found is Refusal.NOT_THE_BANK
         )

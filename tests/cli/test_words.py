@@ -187,7 +187,7 @@ def test_a_reconciliation_that_does_not_agree_says_so_and_is_listed(p2pledger: C
     assert "0 breaks at height" in p2pledger("breaks", *young_place).talk
     about = ("--asset", mirror, "--day", "2026-01-05", "--total", held - 10, "--statement", "ab" * 32)
     done = p2pledger("market", "reconcile", *about, *young_place)
-    assert (done.code, "the totals do not agree" in done.talk) == (0, True)
+    assert (done.code, "the totals do not agree" in done.talk) == (1, True)
     [line] = p2pledger("breaks", "--json", *young_place).values["lines"]
     assert (line["asset"], line["stated"], line["held"], line["is_open"]) == (mirror, held - 10, held, True)
     assert "7,999,990      8,000,000         +10  open" in p2pledger("breaks", "--asset", mirror, *young_place).data

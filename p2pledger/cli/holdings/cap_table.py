@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.cap_table import CapTable, RecordLine
+    from p2pledger.services.ocf.importer import Report
 
 _T = TypeVar("_T")
 
@@ -380,7 +381,7 @@ def import_package(
     """Import a company with its history from the Open Cap Table Format.
 
     All errors are listed together, before anything is sent (exit code 2). New stakeholders get keys in the
-    directory. After a crash, run the same command again.
+    directory. After a crash, run the same command again. Exit code 1 while others have yet to sign.
 
     \b
     Example: p2pledger captable import acme.zip --dry-run
@@ -404,7 +405,14 @@ def import_package(
         ignored_fields=ignore_field or (),
     )
     if sending.as_json:
-        return emit("p2pledger.cap_table_import/1", asdict(report))
+        emit("p2pledger.cap_table_import/1", asdict(report))
+    else:
+        _print_import(report, dry_run=dry_run)
+    if not (dry_run or report.is_complete):
+        raise SystemExit(1)
+
+
+def _print_import(report: Report, *, dry_run: bool) -> None:
     for prefix, lines in (("warning", report.warnings), ("not kept", report.omitted)):
         for line in lines:
             print(f"{prefix}: {line}")
@@ -419,7 +427,6 @@ def import_package(
             table(("draft", "has yet to sign"), [(draft, "; ".join(names)) for draft, names in report.drafts.items()])
         )
         print("NOT COMPLETE: each signer runs 'p2pledger draft sign ID WHO'. Then import again.")
-    return None
 
 
 @command

@@ -78,13 +78,20 @@ def entries(
                     return list(found), True
 
     (lines, is_verified), names = query.read(read)
-    if not is_verified:
-        say("warning: earlier entries have been pruned, so the remaining ones cannot be verified")
     if query.as_json:
         # ``plain_of`` would take 16 bytes for the name of an asset.
         plain = [plain_of(line) | {"data": line.data.hex(), "header": line.header.hex()} for line in lines]
         emit("p2pledger.channel_entries/1", {"entries": plain, "verified": is_verified})
-        return
+    else:
+        _print_entries(lines, names)
+    if not is_verified:
+        say("NOT VERIFIED: earlier entries have been pruned, so these are only the node's word")
+        raise SystemExit(1)
+    if not query.as_json:
+        say(f"{len(lines):,} of {counted(lines[-1].position if lines else 0, 'entry', 'entries')}, verified")
+
+
+def _print_entries(lines: list[Entry], names: Names) -> None:
     print_list(
         lines,
         (">position", lambda line: line.position),
@@ -95,5 +102,3 @@ def entries(
         ("data", lambda line: line.data.decode(errors="backslashreplace")),
         is_quiet=True,
     )
-    if is_verified:
-        say(f"{len(lines):,} of {counted(lines[-1].position if lines else 0, 'entry', 'entries')}, verified")

@@ -154,6 +154,7 @@ def export(
         hint = "Export the 'ledger' table too: 'p2pledger verify --export' checks the other tables against it"
         raise InvalidInput("--proofs applies only to the 'register' table", hint=hint, code="usage")
     done: list[dict[str, Any]] = []
+    is_complete = True
     with selected(directory, node, reader, first, last, asset, party) as (_, source):
         if proofs:
             source = _provable(source)
@@ -163,6 +164,7 @@ def export(
                 continue
             if each.name == "postings" and each not in named and not source.index.has_causes(*period):
                 say("postings is left out: this index gets its business causes while its node runs")
+                is_complete = False
                 continue
             for part, rows in files.export(source, each, Path(out), form):
                 place = {"table": each.name, "file": str(part.path), "from": part.first, "to": part.last}
@@ -182,6 +184,8 @@ def export(
             )
         only = f"; only what {reader} may read" if source.scope else ""
         say(f"{counted(len(done) - skipped, 'file')} written, {skipped:,} there already, up to height {height}{only}")
+    if not is_complete:
+        raise SystemExit(1)
 
 
 def _provable(source: Source) -> Source:

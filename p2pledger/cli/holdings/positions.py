@@ -22,6 +22,7 @@ from p2pledger.cli.shared.views import (
     time_of,
     who_text,
 )
+from p2pledger.primitives.errors import P2PLedgerError
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.queries import HoldersAnswer
@@ -111,7 +112,9 @@ def holders(
                     page = await asked.holders(named, after=page.lines[-1].account, limit=limit)
                     found += page.lines
                 if page.height != answer.height:
-                    say(f"warning: the pages are of heights {answer.height} to {page.height}. For one state, give --at")
+                    what = f"the ledger went from height {answer.height} to {page.height} between the list's pages"
+                    hint = f"Units may have been counted twice or not at all. Give --at {answer.height}"
+                    raise P2PLedgerError(what, hint=hint, code="state_changed")
                 answer = replace(answer, lines=tuple(found))
                 names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
                 labels.update({} if wants_csv() else await fetch_labels(client, names))

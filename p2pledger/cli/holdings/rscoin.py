@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -11,11 +11,18 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
-from p2pledger.cli.options import KeyOption
-from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, MetricsOption, NodeOption, Target
+from p2pledger.cli.options import (
+    DEFAULT_DIRECTORY,
+    Common,
+    DirectoryOption,
+    KeyOption,
+    MetricsOption,
+    NodeOption,
+    Target,
+)
 from p2pledger.cli.output import Column, command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.views import PublicQuery, emit_statement
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -83,9 +90,12 @@ def _report(kind: str, values: dict[str, Any], text: str, as_json: bool) -> None
         print(text)
 
 
-def _warn_unreached(keys: Iterable[str]) -> None:
+def _require_reached(keys: Sequence[str]) -> None:
+    """Exit with a failure if these mintettes lack the period."""
     for key in keys:
         say(f"mintette {key[:16]} lacks the period: start it, and run 'p2pledger money rscoin resume'")
+    if keys:
+        raise SystemExit(1)
 
 
 def _notice(ends_ms: int) -> str:
@@ -256,8 +266,8 @@ def open_first(
     unreached = _as_party(
         who, asset, common, lambda party: _bank(party, common.directory, folder, wait_s).open(mintettes)
     )
-    _warn_unreached(unreached)
     _report("open", {"unreached": unreached}, "the period is open", common.as_json)
+    _require_reached(unreached)
 
 
 @command
@@ -297,7 +307,6 @@ def close(
             mintettes=mintettes or (), spares=spares or (), receipts=shown, cover=cover, force=force
         ),
     )
-    _warn_unreached(closing.unreached)
     lines = [
         f"period {closing.period} closed with {counted(closing.payments, 'payment')}",
         *(f"expelled  {key}: {offence}" for key, offence in closing.expelled.items()),
@@ -307,6 +316,7 @@ def close(
         f"period {closing.period + 1} begins with {closing.total:,f} in {counted(closing.notes, 'note')}",
     ]
     _report("close", asdict(closing), "\n".join(lines), common.as_json)
+    _require_reached(closing.unreached)
 
 
 @command
@@ -317,8 +327,8 @@ def resume(who: _Bank, asset: _Asset, wait_s: _Wait = 20.0, folder: _Folder = No
     Example: p2pledger money rscoin resume PBOC CNY@PBOC
     """
     unreached = _as_party(who, asset, common, lambda party: _bank(party, common.directory, folder, wait_s).resume())
-    _warn_unreached(unreached)
     _report("resume", {"unreached": unreached}, f"{counted(len(unreached), 'mintette')} not reached", common.as_json)
+    _require_reached(unreached)
 
 
 @command

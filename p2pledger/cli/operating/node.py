@@ -74,11 +74,15 @@ def init(
     from p2pledger.client.access.cards import InstitutionCard
     from p2pledger.client.access.directory import CARD_FILE
     from p2pledger.client.access.institution import Institution
+    from p2pledger.primitives.errors import InvalidInput
 
     card = InstitutionCard(
         name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ())
     )
     place = token_of(module, token, {"--encrypt": encrypt}) if token or not member_token else None
+    if (encrypt or place) and member_key and not card.has_node:
+        what = f"{'--token' if place else '--encrypt'} would protect no key: --member-key is copied as it is"
+        raise InvalidInput(what, hint="Protect that file first, with 'p2pledger keys encrypt'", code="usage")
     excluded: dict[str, object] = {"--encrypt": encrypt, "--member-key": member_key}
     made = Institution.make(
         directory,
@@ -92,8 +96,6 @@ def init(
         index=index,
     )
     _warn_without_node(card, {"--address": address, "--listen": listen, "--metrics": metrics, "--index": index})
-    if (encrypt or place) and member_key and not card.has_node:
-        warn(f"{'--token' if place else '--encrypt'} has no effect: no key is new, and --member-key is copied as it is")
     _show("init", made, as_json, card=str(directory / CARD_FILE))
     say("next: to found a network, send the card to whoever drafts the genesis; to join one, 'p2pledger node join'")
 
@@ -381,8 +383,12 @@ def invite(
 
     from p2pledger.cluster.status import invitation
     from p2pledger.engine.directory.trusted_header import format_trusted_block
+    from p2pledger.primitives.errors import P2PLedgerError
 
     network = trio.run(invitation, directory)
+    if not network.trusted_header and network.height and network.genesis.engine == "simplex":
+        why = "the node cannot prove its newest block yet, and without one retired validators could forge a history"
+        raise P2PLedgerError("no file was written", why=why, hint="Try again in a moment", code="node_behind")
     write_new(file, network.encode())
     names, genesis_hash = sorted(one.name for one in network.nodes), network.genesis.hash.hex()
     pinned = network.trusted_header and format_trusted_block(network.trusted_header)
@@ -393,8 +399,6 @@ def invite(
         print(f"genesis hash  {genesis_hash}\nheight        {network.height:,}\nvalidators    {', '.join(names)}")
         if pinned:
             print(f"trusted block {pinned}")
-    if not pinned and network.height and network.genesis.engine == "simplex":
-        say("warning: the file pins no block, because the node cannot prove its newest one yet. Invite again later")
 
 
 @app.command()
@@ -415,8 +419,6 @@ def backup(
 
     institution = Institution.load(directory)
     height = back_up(institution, file)
-    if findings := Progress.load(institution.node_folder).findings:
-        say(f"keep your older backups, since this one has the node's damage: {findings[0]}")
     if as_json:
         emit("p2pledger.node.backup/1", {"file": str(file), "height": height, "bytes": file.stat().st_size})
     else:
@@ -424,6 +426,9 @@ def backup(
     say(f"next: test it with 'p2pledger node drill {file}'")
     if institution.card.is_member:
         say(f"the member key, {institution.member_key_file}, is not in it (see 'p2pledger docs integrating/keys')")
+    if findings := Progress.load(institution.node_folder).findings:
+        say(f"NOT COMPLETE: keep your older backups, since this one has the node's damage: {findings[0]}")
+        raise SystemExit(1)
 
 
 @app.command()

@@ -94,16 +94,15 @@ def prune(
         return
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= after.first_height:
         say(f"More blocks stay than --keep asks for: {hold.to_error()}.")
-    elif indexed is not None:
+        raise SystemExit(1)
+    if indexed is not None:
         say(
             f"More blocks stay than --keep asks for: the index has only reached height {indexed}. Run the node until "
             f"it has caught up. On a full disk, first delete the files in {folders[node] / 'index' / 'feed'} "
             "(see 'p2pledger docs storage')."
         )
-    else:
-        say(
-            "More blocks stay than --keep asks for: a node prunes only below a snapshot (see 'p2pledger docs storage')."
-        )
+        raise SystemExit(1)
+    say("More blocks stay than --keep asks for: a node prunes only below a snapshot (see 'p2pledger docs storage').")
 
 
 @app.command("prune-index")
@@ -144,6 +143,7 @@ def prune_index(
         print(f"{node}: {freed / _MIB:,.1f} MiB freed; its index answers from height {base + 1} on")
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= base + 1:
         say(f"More history may stay than --keep-days asks for: {hold.to_error()}.")
+        raise SystemExit(1)
 
 
 def _folders(directory: Path) -> dict[str, Path]:

@@ -61,6 +61,7 @@ def onboard(
     """Match parties with GLEIF's files by LEI, and record their flags and parents.
 
     A new party gets its name and country from the files. Without a public key, a key is made in the directory.
+    Exit code 1 while a new party has yet to sign its registration.
 
     \b
     Example: p2pledger party lei onboard lei2.xml.zip rr.xml.zip --by CSDC
@@ -87,3 +88,5 @@ def onboard(
             "  p2pledger draft send FILE\n"
             "Then run this command again, to record their flags and parents."
         )
+        if not dry_run:
+            raise SystemExit(1)

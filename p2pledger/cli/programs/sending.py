@@ -112,11 +112,13 @@ async def _sent(
         await with_key(client, await client.draft(first, payer, max_fee=sending.max_fee), sending.once, request),
     )
     ending = await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)
+    is_published = True
     for number, files in enumerate(() if ending.code else later):
         transaction = await client.draft(files, payer, max_fee=sending.max_fee)
         transaction = await with_key(client, transaction, sending.once and f"{sending.once} file {number}")
         if (await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)).code:
             say("The files were refused. Publish them with 'p2pledger program publish'")
+            is_published = False
     plain = Outcome(ending.id, ending.height, 0, ending.code, ending.operation, ending.rule)
     outcome = await outcome_of(client, prepared, plain, expected)
 
@@ -130,7 +132,7 @@ async def _sent(
             print_run(outcome)
             if outcome.is_result_omitted or outcome.events is None:
                 say("The receipt does not hold all of the result and the events, and no index has them")
-        if ending.code:
+        if ending.code or not is_published:
             raise SystemExit(1)
 
     return tell

@@ -69,7 +69,14 @@ def request_approval(
                 return first
             raise
 
-    print_request(with_queue(remote, node, timeout_s, prepare), as_json)
+    report_request(with_queue(remote, node, timeout_s, prepare), as_json)
+
+
+def report_request(request: ApprovalRequest, as_json: bool) -> None:
+    """Print a command's request. Exit with code 1 if the command is a repeat, and its request can never execute."""
+    print_request(request, as_json)
+    if request.status in ("rejected", "expired"):
+        raise SystemExit(1)
 
 
 async def find_repeated_request(

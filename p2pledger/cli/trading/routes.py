@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.output import command, emit, listing, say, short_id
-from p2pledger.cli.shared.approvals import find_repeated_request, print_request
+from p2pledger.cli.shared.approvals import find_repeated_request, report_request
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.sending import Ending, Sending, find_repeated, report_ending
 from p2pledger.primitives.errors import InvalidInput
@@ -78,7 +78,7 @@ def pay(
         report_ending(route, sending.as_json)
         return
     if isinstance(route, ApprovalRequest):
-        print_request(route, sending.as_json)
+        report_request(route, sending.as_json)
         return
     if sending.for_approval and len(route.operations) > MAX_STEP_OPERATIONS:
         what = f"the route takes {len(route.steps)} offers, but a request for approval holds {MAX_STEP_OPERATIONS - 1}"

@@ -40,7 +40,7 @@ def apply(
 
     Every entry is checked first, and nothing is sent if one is bad (exit code 2). The command sends the changes that
     local keys can sign, and names the parties that must run it for the other changes. Exit code 1 if the ledger refuses
-    a step. After a crash, run it again.
+    a step, or one waits for another party. After a crash, run it again.
 
     \b
     Examples: p2pledger market venue apply venues.toml --dry-run
@@ -63,6 +63,8 @@ def apply(
         _print_steps(report)
     if not report.ok:
         raise SystemExit(ExitCode.USAGE if report.problems else ExitCode.FAILED)
+    if report.waits_for and not report.is_dry_run:
+        raise SystemExit(ExitCode.FAILED)
 
 
 def _print_problems(report: Report) -> None:

@@ -180,5 +180,5 @@ def test_pruning_names_the_index_that_holds_it_back(market):
     make_snapshots(market)
     market.set("A", index=True)  # Like an index that has ended, or has not caught up.
     done = market.tried("A", "node", "storage", "prune", "A", "--keep", 2)
-    assert "0 blocks pruned" in done.data
+    assert (done.code, "0 blocks pruned" in done.data) == (1, True)
     assert "the index has only reached height 0" in done.talk

@@ -175,6 +175,8 @@ def test_the_command_says_who_is_next_and_prints_a_bad_default_once(cluster, tmp
     assert (dry.exit_code, "must be run by South" in dry.stderr, "North" in dry.stdout) == (0, True, False)
     told = json.loads(command(DEFAULTS, "--dry-run", "--json").stdout)
     assert (told["ok"], told["is_complete"], told["waits_for"]) == (True, False, ["North", "South"])
+    unfinished = command(DEFAULTS)
+    assert (unfinished.exit_code, "NOT COMPLETE" in unfinished.stderr) == (1, True)
 
 
 @pytest.mark.slow
