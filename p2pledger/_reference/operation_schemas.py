@@ -386,6 +386,12 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("text", 0, 200),
         )),
     ),
+    49: (  # stamp_draft
+        (10, 0, (
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
     50: (  # instruct
         (1, 0, (
             ("bytes", 32, 32),

@@ -63,11 +63,13 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str]
 
 def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:
     """Convert operations to JSON values."""
+    from p2pledger.primitives.market.drafts import without_stamp
     from p2pledger.primitives.notation.operations import format_operation_fields
     from p2pledger.primitives.schema.forms import operation_name
 
     return [
-        {"operation": operation_name(type(one)), "fields": format_operation_fields(one, names)} for one in operations
+        {"operation": operation_name(type(one)), "fields": format_operation_fields(one, names)}
+        for one in without_stamp(operations)
     ]
 
 

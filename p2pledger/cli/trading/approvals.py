@@ -158,7 +158,7 @@ def prepare(
     once = idempotency_key(drafts, once)
 
     async def build(client: Client) -> list[Sequence[Operation]]:
-        return [unsigned_operations(draft, client) for draft in drafts]
+        return [await unsigned_operations(draft, client) for draft in drafts]
 
     remote, terms = RemoteNetwork(sending.directory), {"deadline": deadline, "note": note, "once": once}
     request_approval(

@@ -95,7 +95,7 @@ def sign(
             hint="A draft file is signed in place",
             code="usage",
         )
-    draft = _known(file, common.directory, common.node, allows_equal=separate)
+    draft = _known(file, common.directory, common.node, allows_equal=separate, to_sign=True)
     require_posted_contents(draft)
     if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
@@ -140,6 +140,7 @@ def send(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.draft_stamps import require_single_route
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.upgrade_risks import upgrade_risks
 
@@ -150,6 +151,7 @@ def send(
         async with remote.connect(node=sending.node) as client:
             confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
             await check_file(client, draft, allows_equal=separate)
+            await require_single_route(client, draft, "file")
             return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
 
     ending = trio.run(run)
@@ -161,12 +163,13 @@ def send(
         raise SystemExit(1)
 
 
-def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True) -> Draft:
+def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True, to_sign: bool = False) -> Draft:
     """Load a draft, with names and terms from its network if a node answers. InvalidInput for another network."""
     import trio
 
     from p2pledger.cli.shared.names import known_names
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.draft_stamps import require_usable
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.program_files import names_with_descriptions
     from p2pledger.client.api.signer_context import fetch_key_names
@@ -180,13 +183,15 @@ def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True)
             shared = [account for account, policy in draft.asked.items() if len(policy.keys) > 1]
             names = replace(names, key_names={each: await fetch_key_names(client, each) for each in shared})
             await check_file(client, draft, allows_equal=allows_equal)
+            if to_sign and draft.transaction.network_id == client.genesis.network_id:
+                await require_usable(client, draft, "file")
             return names, await client.final_height()
 
     try:
         remote = RemoteNetwork(directory)
         draft.names, height = trio.run(ask, remote)
     except P2PLedgerError as error:
-        if node or error.code == "already_booked":
+        if node or error.code in ("already_booked", "expired", "other_route", "unstamped_draft"):
             raise
         say(f"no ledger was asked, so amounts are smallest units: {error.what}")
         return draft

@@ -70,7 +70,7 @@ def post(
     draft, cluster = Draft.load(file), ClusterState.load(sending.directory)
 
     async def step(drafts: PostedDrafts) -> Sequence[Operation]:
-        return unsigned_operations(draft, drafts.client)
+        return await unsigned_operations(draft, drafts.client)
 
     if for_approval:
         terms = {"deadline": deadline, "once": idempotency_key([draft]), "draft_ids": [draft.id], "separate": separate}

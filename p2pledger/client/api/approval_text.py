@@ -16,7 +16,7 @@ from itertools import chain
 from p2pledger.client.api.drafts import operation_rows
 from p2pledger.primitives.chain.transactions import Operation, Transfer, decode_operation
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
+from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft, without_stamp
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.market.opening_holdings import find_opening_issue
 from p2pledger.primitives.names import asset_text
@@ -109,12 +109,12 @@ class StepDescriber:
 
     def _transactions(self, step: ApprovalStepLine) -> Iterator[Sequence[Operation]]:
         """Yield a step's own operations, and then those of each draft that it posts or signs."""
-        yield self._steps[step]
+        yield without_stamp(self._steps[step])
         for operation in self._steps[step]:
             if isinstance(operation, PostDraft):
-                yield [*map(decode_operation, operation.operations)]
+                yield without_stamp(map(decode_operation, operation.operations))
             elif isinstance(operation, SignDraft):
-                yield self.drafts.get(operation.draft, ())
+                yield without_stamp(self.drafts.get(operation.draft, ()))
 
     def _operations(self, step: ApprovalStepLine) -> Iterator[Operation]:
         return chain.from_iterable(self._transactions(step))

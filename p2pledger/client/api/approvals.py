@@ -20,6 +20,7 @@ from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, ope
 from p2pledger.client.api.booking_warnings import require_no_unattributed
 from p2pledger.client.api.client import Client, Outcome, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
+from p2pledger.client.api.draft_stamps import request_salt_prefix, require_usable
 from p2pledger.client.api.drafts import Draft, format_columns
 from p2pledger.client.api.idempotency import request_digest
 from p2pledger.client.api.labels import names_with_labels
@@ -369,7 +370,7 @@ class ApprovalQueue:
 
 
 def _salt_of(once: str, content: bytes) -> bytes:
-    return sha256(once.encode(errors="replace")).digest()[:10] + content[:6]
+    return request_salt_prefix(once) + content[:6]
 
 
 def _chain(steps: Sequence[tuple[bytes, tuple[bytes, ...]]]) -> list[bytes]:
@@ -384,12 +385,13 @@ def _bitmap(numbers: Iterable[int]) -> bytes:
     return StepSet.of(*numbers).encode()
 
 
-def unsigned_operations(draft: Draft, client: Client) -> Sequence[Operation]:
+async def unsigned_operations(draft: Draft, client: Client) -> Sequence[Operation]:
     """Return a draft's operations. Raises InvalidInput if it could also be executed from its file."""
     if draft.check(client.genesis.network_id).signatures or draft.transaction.once:
         raise InvalidInput(
             "the draft has a signature or an idempotency key", hint="Make a new one", code="signed_draft"
         )
+    await read_with_retry([client], partial(require_usable, client, draft, "request"))
     return draft.transaction.operations
 
 
@@ -423,7 +425,7 @@ class ApprovalCalls(LedgerBase):
         failure: InvalidInput | None = None
         for step in steps:
             if isinstance(step, Draft):
-                transactions.append(unsigned_operations(step, self.client))
+                transactions.append(await unsigned_operations(step, self.client))
                 content.update(digest_of(transactions[-1]))
                 continue
             build = partial(self._build_operations, self._normalise_operations([step]))

@@ -28,7 +28,7 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.drafts import PostDraft, SignDraft, StampDraft, encode_operations
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, PublishProgramFile
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
@@ -280,6 +280,9 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
     """Return a label and a value for each operation and each of its fields."""
     rows = []
     for number, operation in enumerate(operations, start=1):
+        if isinstance(operation, StampDraft):
+            rows.append(("drafted", time_text(operation.made_ms)))
+            continue
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
         rows += [(f"   {field}", said) for field, said in _field_rows(_display_fields(operation, names))]
     return rows

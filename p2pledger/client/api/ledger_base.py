@@ -612,13 +612,15 @@ async def build_draft(
     client: Client, operations: Sequence[Operation], names: Names, *, payer: bytes = b"", max_fee: int | None = None
 ) -> Draft:
     """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee."""
+    from p2pledger.client.api.draft_stamps import with_stamp
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.program_files import names_with_descriptions
 
     accounts: tuple[bytes, ...] = (payer,) if payer else ()
     accounts += await _fetch_required_signers(client, operations, may_be_none=bool(payer))
     window = client.genesis.parameters.replay_window
-    transaction = await client.draft(operations, accounts[0], max_fee=max_fee, valid_heights=window)
+    stamped = await with_stamp(client, operations)
+    transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_heights=window)
     asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
     return Draft(transaction, asked, names=await names_with_descriptions(client, names, operations))
 

@@ -16,6 +16,7 @@ from typing import TypeVar
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.booking_warnings import report_bookings, require_no_unattributed
 from p2pledger.client.api.client import Client, Outcome
+from p2pledger.client.api.draft_stamps import require_usable
 from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
 from p2pledger.client.api.expiry import duration_ms
 from p2pledger.client.api.ledger_base import LedgerBase
@@ -176,6 +177,7 @@ class PostedDrafts:
                 and line.id == PostDraft(by, body.salt, operations, line.expires_ms).id
             ):
                 return (await self._read_with_retry(partial(self._with_names, [self._verify_draft(line, line.id)])))[0]
+        await self._read_with_retry(partial(require_usable, self.client, draft, "posting"))
         if not separate:
             await self._read_with_retry(partial(require_no_unattributed, self.client, body.operations, by))
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)

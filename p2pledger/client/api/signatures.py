@@ -9,6 +9,7 @@ import trio
 
 from p2pledger.client.api.booking_warnings import report_bookings, require_new_in_file
 from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.draft_stamps import require_single_route, require_usable
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
@@ -36,10 +37,12 @@ class SignatureCalls(LedgerBase):
     async def sign(self, draft: Draft) -> Draft:
         """Sign a draft with the local keys that it requires. Read its text first.
 
-        Raises InvalidInput ``wrong_network``, ``expired``, or ``no_key`` if it requires none of them.
+        Raises InvalidInput ``wrong_network``, ``expired``, ``unstamped_draft``, or ``no_key`` if it requires none of
+        them.
         """
         status = await self._read_with_retry(self.client.status)
         draft.check(self.client.genesis.network_id, status.final_height)
+        await self._read_with_retry(lambda: require_usable(self.client, draft, "file"))
         self._resolver.read_key_files()
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
         signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
@@ -59,6 +62,7 @@ class SignatureCalls(LedgerBase):
         """
         draft.check(self.client.genesis.network_id)
         signed = draft.signed
+        await self._read_with_retry(lambda: require_single_route(self.client, draft, "file"), timeout_s)
         await self._read_with_retry(lambda: confirm_upgrades(self.client, draft.transaction.operations), timeout_s)
         if not separate:
             operations, warn = draft.transaction.operations, logging.getLogger("p2pledger").warning

@@ -368,10 +368,10 @@ class Books:
         """Return a page of encoded rows as these books found them, without their own writes."""
         return self._state.scan(table, prefix, after, limit)
 
-    def assets_read(self, flag: int) -> list[bytes]:
-        """Return the assets that were read through this object, and whose stored rows had this ``AssetFlag``."""
-        flag = int(flag)
-        return [asset for asset, row in self._row_cache.get(Asset, {}).items() if row is not None and row.flags & flag]
+    def assets_read(self, flag: int = 0) -> list[bytes]:
+        """Return the assets that were read through this object; with an ``AssetFlag``, those whose rows had it."""
+        flag, rows = int(flag), self._row_cache.get(Asset, {})
+        return [asset for asset, row in rows.items() if row is not None and (not flag or row.flags & flag)]
 
     def savepoint(self) -> Savepoint:
         """Return a savepoint for ``roll_back_to``, with which a scheduled task undoes a failed attempt."""

@@ -18,7 +18,7 @@ from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.drafts import ExecuteDraft
+from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
@@ -139,6 +139,7 @@ def require_may_sign(books: Books, account: bytes, operation: Operation, transac
 def _winds_down(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> bool:
     if operation.one_way_deliverer():
         # With a leg from another deliverer it would be a trade.
-        givers = {one.one_way_deliverer() for one in transaction if not isinstance(one, ExecuteDraft | ExecuteApproved)}
+        legs = (one for one in transaction if not isinstance(one, ExecuteDraft | ExecuteApproved | StampDraft))
+        givers = {one.one_way_deliverer() for one in legs}
         return all(giver and same_party(books, account, giver) for giver in givers)
     return operation.is_allowed_for_expelled(account)

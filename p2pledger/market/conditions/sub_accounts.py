@@ -17,6 +17,7 @@ from p2pledger.market.conditions.membership import wind_down_reason
 from p2pledger.market.conditions.parties import customer_of
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
+from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
@@ -45,7 +46,7 @@ def require_customer_business(
         raise Refused(Reason.BAD_CUSTODY, f"a sub-account cannot sign {name}")
     if (reason := wind_down_reason(books, account)) is not None:
         block.effort.is_unusual = True
-        is_plain = all(isinstance(each, Transfer | Lock | Release) for each in transaction)
+        is_plain = all(isinstance(each, Transfer | Lock | Release | StampDraft) for each in transaction)
         if is_plain or (operation is not None and not operation.is_allowed_for_expelled(account)):
             raise Refused(reason)
 

@@ -20,6 +20,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import FundAction
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.confidential import FreezeNotes, ReleaseNotes
+from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.market.orders import Appeal, Order
 from p2pledger.primitives.schema.forms import Operation
 
@@ -35,7 +36,7 @@ def require_registers_open(
     elif isinstance(operation, Order):
         for asset in books.assets_read(AssetFlag.CLOSED) if operation.target else ():
             require_no_paged_seizure(books, block, asset)
-    elif not isinstance(operation, Appeal | FreezeNotes | ReleaseNotes):
+    elif not isinstance(operation, Appeal | FreezeNotes | ReleaseNotes | StampDraft):
         for asset in books.assets_read(AssetFlag.CLOSED):
             if asset in converting_assets(books) or not _is_open_while_waiting(
                 books, block, operation, asset, is_protective

@@ -1,5 +1,7 @@
 """The prices in a posted draft or an approval request date from its posting, so an ex-date can outdate them.
 
+Those in a stamped draft date from its stamp, whichever route it takes.
+
 An instruction needs no such check, because it states its trade date.
 """
 
@@ -18,7 +20,7 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft
+from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, StampDraft
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.schema.forms import Operation
@@ -28,7 +30,9 @@ def check_prepared_prices(
     books: Books, block: BlockContext, operations: Sequence[Operation], plain_trade: Sequence[TradeLeg]
 ) -> None:
     """Refuse an executed transaction with ``late`` if it buys an asset that has gone ex since it was prepared."""
-    posted_ms = min(filter(None, (_posted_ms(books, each) for each in operations[:2])), default=0)
+    posted_ms = min(
+        filter(None, (_posted_ms(books, each) for each in (*operations[:2], *operations[2:][-1:]))), default=0
+    )
     if not posted_ms:
         return
     bought = [leg.asset for leg in plain_trade]
@@ -46,6 +50,8 @@ def check_prepared_prices(
 
 
 def _posted_ms(books: Books, operation: Operation) -> int:
+    if type(operation) is StampDraft:
+        return operation.made_ms
     row: ApprovalRow | DraftRow | None = None
     if type(operation) is ExecuteApproved:
         row = books.row(ApprovalRow, ApprovalRow.key(operation.approval))

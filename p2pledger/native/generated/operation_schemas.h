@@ -455,6 +455,13 @@ static const struct field FIELDS_48_0[] = {
 };
 static const struct schema SCHEMAS_48[] = {{FIELDS_48_0, 4, 3, 0}, {NULL, 0, 0, 0}};
 
+/* stamp_draft */
+static const struct field FIELDS_49_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_49[] = {{FIELDS_49_0, 10, 2, 0}, {NULL, 0, 0, 0}};
+
 /* instruct */
 static const struct field FIELDS_50_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2833,6 +2840,7 @@ static const struct schema *const SCHEMAS[] = {
     [46] = SCHEMAS_46,
     [47] = SCHEMAS_47,
     [48] = SCHEMAS_48,
+    [49] = SCHEMAS_49,
     [50] = SCHEMAS_50,
     [51] = SCHEMAS_51,
     [52] = SCHEMAS_52,

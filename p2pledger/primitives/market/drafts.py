@@ -16,12 +16,15 @@ from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import Account, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import Blob, Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.text.dates import DAY_MS
 
-__all__ = ["DRAFT_OPERATIONS", "DeclineDraft", "ExecuteDraft", "PostDraft", "SignDraft"]
+__all__ = ["DRAFT_OPERATIONS", "DeclineDraft", "ExecuteDraft", "PostDraft", "SignDraft", "StampDraft"]
 
 MAX_DRAFT_OPERATIONS: Final = 32
 MAX_DRAFT_BYTES: Final = 32_768
 """The maximum total size of a draft's operations."""
+STAMP_LIFETIME_DAYS: Final = 60
+"""How long a stamped draft can settle: a month in which to post it, and the longest deadline of a posting."""
 
 
 def encode_operations(operations: Iterable[Operation]) -> tuple[bytes, ...]:
@@ -113,6 +116,35 @@ class DeclineDraft(Operation):
     """The account that posted the draft, or one whose signature it needs."""
     reason: Annotated[str, within(0, 200)] = ""
     """The reason, which is recorded with the draft."""
+
+
+@dataclass(frozen=True, slots=True)
+class StampDraft(Operation):
+    """Ends a draft's operations, so that they settle once, and not after a reorganisation of their assets.
+
+    The commands and the library add it to each draft.
+    """
+
+    code: ClassVar[int] = 49
+    rules_version: ClassVar[int] = 10
+    article = _ANSWERING_ARTICLE
+    command = Command("tx raw stamp-draft", "See '--draft', which adds it.")
+    runs_in_stop = True
+    winds_down = True
+
+    salt: Salt
+    made_ms: TimeMs
+    """When the draft was made, by the ledger's clock."""
+
+    @property
+    def expires_ms(self) -> int:
+        """The last moment at which the draft can settle."""
+        return self.made_ms + STAMP_LIFETIME_DAYS * DAY_MS
+
+
+def without_stamp(operations: Iterable[Operation]) -> tuple[Operation, ...]:
+    """Return the operations that do a draft's business."""
+    return tuple([each for each in operations if not isinstance(each, StampDraft)])
 
 
 DRAFT_OPERATIONS: Final = (PostDraft, SignDraft, ExecuteDraft, DeclineDraft)

@@ -17,7 +17,7 @@ from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.cross_ledger import CROSS_LEDGER_OPERATIONS
-from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
+from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, StampDraft
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS
 from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
@@ -52,6 +52,7 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *INSTRUMENT_OPERATIONS,
     # Posted drafts, from 45.
     *DRAFT_OPERATIONS,
+    StampDraft,
     # Instructions, offers, calendars and venues, from 50.
     *INSTRUCTION_OPERATIONS,
     *OFFER_OPERATIONS,

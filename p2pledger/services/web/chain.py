@@ -20,6 +20,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.market.drafts import without_stamp
 from p2pledger.primitives.notation.operations import Names, format_operation_fields
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.applications import Rejection, rejection_of
@@ -234,7 +235,7 @@ def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[Oper
         return names.name_of(account) or account.hex()
 
     lines = []
-    for operation in operations:
+    for operation in without_stamp(operations):
         fields = format_operation_fields(operation, names)
         if isinstance(operation, CallApplication):
             fields["call"] = call_text(operation.method, operation.arguments, name_of)

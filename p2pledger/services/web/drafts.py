@@ -16,6 +16,7 @@ from itertools import product
 from typing import Annotated, Any, Final
 
 from p2pledger.client.api.booking_warnings import encode_deals, require_new_in_file
+from p2pledger.client.api.draft_stamps import require_single_route, require_usable
 from p2pledger.client.api.drafts import Draft, posted_drafts_signed_by, require_posted_contents
 from p2pledger.client.api.idempotency import attach_key
 from p2pledger.client.api.ledger import no_signers_error
@@ -165,6 +166,8 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
             times_ms = await (await errand.desk.client()).signing_clock.signing_times()
             digest, max_bytes = digest_of(made.operations), errand.desk.genesis.parameters.max_transaction_bytes
             made = attach_key(made, once, b"", digest, signers=1, max_bytes=max_bytes, times_ms=times_ms)
+    else:
+        await require_usable(await errand.desk.client(), Draft.decode(errand.body), "file")
 
     def keep(look: ReadContext) -> DraftAnswer:
         given = Draft.decode(errand.body) if made is None else Draft(made, {})
@@ -282,8 +285,9 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30, separate: bool
 
     draft = await errand.look(stored)
     signed, batches = draft.signed, encode_deals(draft.transaction.operations)
+    client = await errand.desk.client()
+    await require_single_route(client, draft, "file")
     if batches and not separate:
-        client = await errand.desk.client()
         errand.require_height(await client.final_height())  # The index may lack the newest booking.
         await errand.look(require_new)
     return await delivered(errand, signed, seconds)

@@ -9,6 +9,7 @@ from typing import Any
 import trio
 
 from p2pledger.client.api.client import Client, Outcome
+from p2pledger.client.api.draft_stamps import with_stamp
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
@@ -68,6 +69,6 @@ class Drafter(Ledger):
 
         async def make(names: Names) -> Transaction:
             made = [await self._build_operation(name, fields, names) for name, fields in plain]
-            return await self.client.draft(made, bytes(32), valid_heights=window)
+            return await self.client.draft(await with_stamp(self.client, made), bytes(32), valid_heights=window)
 
         return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)

@@ -266,16 +266,17 @@ async def test_repeated_calls_sign_a_transaction_only_once(tmp_path: Path) -> No
         outcome = await client.transact([Issue(CASH, BANK, amount)], BANK, [BANK_KEY], once="T-17")
         found.append(outcome.check())
 
-    async with running(make_directory(tmp_path, GENESIS, 0)) as [server]:
-        async with connect(server, GENESIS) as client:
-            await open_books(client, GENESIS)
+    genesis = genesis_of(1, rules=9)
+    async with running(make_directory(tmp_path, genesis, 0)) as [server]:
+        async with connect(server, genesis) as client:
+            await open_books(client, genesis)
             client.keep_outbox(path)
             async with trio.open_nursery() as nursery:
                 for _ in range(5):
                     nursery.start_soon(issue, client, 5)
             with pytest.raises(InvalidInput, match="'T-17' was already used for a different transaction"):
                 await issue(client, 6)
-        async with connect(server, GENESIS) as client:
+        async with connect(server, genesis) as client:
             client.keep_outbox(path)
             await issue(client, 5)
             assert await issued(client) == 1_000_005

@@ -11,7 +11,14 @@ from p2pledger.market.features.recovery.rules import RecoveryRow
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
 from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
-from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.drafts import (
+    DeclineDraft,
+    ExecuteDraft,
+    PostDraft,
+    SignDraft,
+    StampDraft,
+    encode_operations,
+)
 from p2pledger.primitives.market.instructions import Affirm
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
@@ -47,6 +54,10 @@ def draw_booking(room: Room, kind: type[Operation]) -> list[Operation]:
 
 
 def draw_draft(room: Room, kind: type[Operation]) -> list[Operation]:
+    if kind is StampDraft:  # Few different drafts, so that some are repeats.
+        one, hour_ms = room.person(), room.now_ms - room.now_ms % (DAY_MS // 24)
+        made_ms = hour_ms - room.pick((0, 0, 2, 61)) * DAY_MS
+        return [Transfer(one, room.other(one), room.pick((CASH, BOND)), 1), StampDraft(bytes(16), max(made_ms, 0))]
     there = list(room.books.rows(DraftRow))
     if kind is PostDraft or not there:
         one = room.person()

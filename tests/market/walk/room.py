@@ -78,7 +78,7 @@ from p2pledger.primitives.market.channels import CHANNEL_OPERATIONS
 from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.cross_ledger import CROSS_LEDGER_OPERATIONS, Earmark
-from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
+from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, StampDraft
 from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS, TASK_BYTES
@@ -351,7 +351,7 @@ class Room:
             return draw_approval(self, kind)
         if kind in BOOKING_OPERATIONS:
             return draw_booking(self, kind)
-        if kind in DRAFT_OPERATIONS:
+        if kind in (*DRAFT_OPERATIONS, StampDraft):
             return draw_draft(self, kind)
         if kind in RECOVERY_OPERATIONS:
             return draw_recovery(self, kind)

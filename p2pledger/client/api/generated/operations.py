@@ -2069,6 +2069,13 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Stakes native money on the public key of a producer (pos) or delegate (dpos). Signed by ``account``."""
+    def stamp_draft(
+        self, /, *,
+        salt: str | bytes | None = None,
+        made_ms: _Number,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Ends a draft's operations, so that they settle once, and not after a reorganisation of their assets."""
     def start_recovery(
         self, /, *,
         account: str | bytes,

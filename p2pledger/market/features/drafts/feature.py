@@ -16,6 +16,7 @@ from p2pledger.market.feature import (
 from p2pledger.market.features.drafts import rules, views
 from p2pledger.market.features.drafts.indexes import OPEN_DRAFTS
 from p2pledger.market.features.drafts.reorganisation import FOLLOWERS
+from p2pledger.market.features.drafts.stamps import SettledDraft
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Tells
@@ -37,7 +38,7 @@ def declare_drafts(
     """
     return Feature(
         name="drafts",
-        rows=(rules.DraftRow, rules.AccountDraft, rules.OpenDrafts),
+        rows=(rules.DraftRow, rules.AccountDraft, rules.OpenDrafts, SettledDraft),
         rules=rules.rules(catalogue.must_sign, observer),
         scheduled_tasks={DueKind.DRAFT_EXPIRY: rules.expire_draft},
         views=(

@@ -21,6 +21,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
+from p2pledger.market.features.drafts.stamps import SettledDraft, StampDraftRule, require_unsettled
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.chain.transactions import decode_operation
@@ -37,6 +38,7 @@ from p2pledger.primitives.market.drafts import (
     ExecuteDraft,
     PostDraft,
     SignDraft,
+    StampDraft,
     encode_operations,
 )
 from p2pledger.primitives.market.links import AgreeLink
@@ -171,7 +173,7 @@ class PostDraftRule:
                 from rules version 8 on, no deal that the other firm has booked, unless it is declared separate
     changes     a new draft without signatures; its expiry is scheduled
     refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed,
-                already_booked, and any refusal that arises in determining the operations' signers
+                already_booked, already_done, and any refusal that arises in determining the operations' signers
     """
 
     def __init__(self, must_sign: _MustSign, observer: DraftObserver) -> None:
@@ -192,6 +194,7 @@ class PostDraftRule:
         operations = decode_drafted(operation.operations, block)
         if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
             raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")
+        require_unsettled(books, operations)
         asked = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
         if not 1 <= len(asked) <= _MOST_ASKED:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
@@ -314,7 +317,10 @@ class DeclineDraftRule:
 
 
 def expire_draft(books: Books, block: BlockContext, reference: bytes) -> int:
-    """Scheduled task: expires a draft after its deadline, and later deletes it."""
+    """Scheduled task: expires a draft after its deadline, and later deletes it or the record of a stamp."""
+    if books.row(SettledDraft, SettledDraft.key(reference)):
+        books.put(SettledDraft, SettledDraft.key(reference), None)
+        return 1
     row = _require(books, reference)
     if row.status is DraftStatus.OPEN:
         _end(books, block, reference, replace(row, status=DraftStatus.EXPIRED))
@@ -391,6 +397,7 @@ def rules(must_sign: _MustSign, observer: DraftObserver | None = None) -> Mappin
         SignDraft: SignDraftRule(),
         ExecuteDraft: ExecuteDraftRule(observer),
         DeclineDraft: DeclineDraftRule(observer),
+        StampDraft: StampDraftRule(),
     }
 
 

@@ -13,6 +13,7 @@ from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.terms import terms_text, units_text
 from p2pledger.primitives.chain.transactions import Issue, Open, decode_operation
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.drafts import StampDraft, without_stamp
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.opening_holdings import find_opening_issue
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
@@ -92,18 +93,18 @@ def _signing_text(read: Reading, row: DraftRow) -> str:
     text += _operations_text(row)
     if Instruct.code in row.codes:  # The feature bookings describes trades.
         return text
-    terms = (terms_text(read, decode_operation(each)) for each in row.operations[:_MOST_NAMED])
+    terms = (terms_text(read, each) for each in without_stamp(map(decode_operation, row.operations[:_MOST_NAMED])))
     return f"{text} ({'; '.join(terms)})"
 
 
 def _operations_text(row: DraftRow) -> str:
     if row.codes == _OPENING_CODES and not row.operations:  # An ended draft keeps only its codes.
         return "issue of an opening holding"
-    return ", ".join(_about(row)[:_MOST_NAMED]) + (", ..." if len(row.codes) > _MOST_NAMED else "")
+    return ", ".join(_about(row)[:_MOST_NAMED]) + (", ..." if len(_about(row)) > _MOST_NAMED else "")
 
 
 def _about(row: DraftRow) -> tuple[str, ...]:
-    return tuple([name_of(code) or str(code) for code in row.codes])
+    return tuple([name_of(code) or str(code) for code in row.codes if code != StampDraft.code])
 
 
 def _line(read: Reading, identifier: bytes, row: DraftRow) -> DraftLine:

@@ -48,7 +48,7 @@ DELETED_WHEN_FINISHED = {
     "recovery": "GuardiansChange",
     "approvals": "ApprovalRow ApprovalStep AccountApproval ApprovalUsage UniqueStep ExecutedUniqueStep",
     "bookings": "UnpairedBooking TradeList",
-    "drafts": "DraftRow AccountDraft OpenDrafts",
+    "drafts": "DraftRow AccountDraft OpenDrafts SettledDraft",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
     " Pass QueuedTrade WaitByRank WaitBySize ExpectedReceipt WaitForRule HoldingQueue QueueTurn"

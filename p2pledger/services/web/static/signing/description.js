@@ -31,7 +31,8 @@ function valuesOfKind(kind, field, value) {
   return field.fields ? field.fields.flatMap((each) => valuesOfKind(kind, each, value?.[each.name])) : field.kind === kind ? [value] : [];
 }
 
-const decodeAll = (encoded) => encoded.map(decodeOperation).flatMap((each) => [each, ...(each.name === "post_draft" ? decodeAll(each.fields.operations) : [])]);
+const decodeAll = (encoded) => encoded.map(decodeOperation).filter((each) => each.name !== "stamp_draft")
+  .flatMap((each) => [each, ...(each.name === "post_draft" ? decodeAll(each.fields.operations) : [])]);
 const dayText = (day) => new Date(Number(day) * DAY_MS).toJSON()?.split("T")[0] ?? String(day);
 const clock = (minutes) => [minutes / 60n, minutes % 60n].map((each) => String(each).padStart(2, "0")).join(":");
 const referenceOf = ({ fields, terms }) => visible(terms?.own_reference || terms?.reference || fields.own_reference || "");

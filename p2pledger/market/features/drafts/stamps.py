@@ -1,0 +1,98 @@
+"""A draft's stamp makes it settle once, and only in the units for which it was made.
+
+A draft can travel as a signed file, as a posting and as a step of an approval request. These are different
+transactions, but all end with the draft's operations, and the last of those is its stamp. The ledger therefore knows a
+draft by the hash of its operations. Nobody can use up that hash without the signatures that the operations need.
+
+The stamp comes last so that it sees every asset that the operations have read. A rule must read an asset before it
+relies on a quantity of it (``conditions/reorganisations.py``), so these are all whose reorganisation could matter.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.conditions.reorganisations import Reorganised, chained_history
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
+from p2pledger.primitives.market.approvals import ExecuteApproved
+from p2pledger.primitives.market.drafts import STAMP_LIFETIME_DAYS, ExecuteDraft, StampDraft, encode_operations
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS
+
+
+@dataclass(frozen=True, slots=True)
+class SettledDraft(PartRow):
+    """A stamped draft that has settled, keyed by the hash of its operations. It is kept until the stamp expires."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 12
+
+    transaction: bytes
+
+
+class StampDraftRule:
+    """Records that a draft has settled.
+
+    who may     anybody
+    signed by   nobody but the signers of the draft's other operations
+    needs       the last place in a transaction with other operations; a draft that has not settled by any route; a
+                date at most 60 days ago and one day ahead; no mandatory reorganisation since then of an asset that the
+                operations use
+    changes     the draft has settled; the record's deletion is scheduled
+    refuses     (already_done), bad_draft, draft_ended
+    """
+
+    def must_sign(self, books: Books, operation: StampDraft) -> Iterator[bytes]:
+        # A repeat is refused here, before its operations can fail for want of the units that the first has moved.
+        if books.signed:
+            require_unsettled(books, books.signed.transaction.operations)
+        yield from ()
+
+    def execute(self, books: Books, operation: StampDraft, block: BlockContext) -> None:
+        if operation.made_ms > block.time_ms + DAY_MS:
+            raise Refused(Reason.BAD_DRAFT, "the draft is dated in the future")
+        if operation.expires_ms < block.time_ms:
+            raise Refused(Reason.DRAFT_ENDED, f"it was made more than {STAMP_LIFETIME_DAYS} days ago")
+        for asset in sorted(books.assets_read()):
+            if operation.made_ms < _last_reorganised_ms(books, asset):
+                raise Refused(Reason.DRAFT_ENDED, f"void after a reorganisation of {asset_text(asset)}")
+        if books.signed is None:  # A view that tries operations has no transaction.
+            return
+        *others, last = operations = books.signed.transaction.operations
+        if not others or last != operation or any(isinstance(each, StampDraft) for each in others):
+            raise Refused(Reason.BAD_DRAFT, "one stamp follows the draft's other operations")
+        identity = _identity(operations)
+        books.put(SettledDraft, SettledDraft.key(identity), SettledDraft(books.signed.id))
+        schedule(books, operation.expires_ms + 1, DueKind.DRAFT_EXPIRY, identity)
+
+
+def require_unsettled(books: Books, operations: Sequence[Operation]) -> None:
+    """Refuse with ``already_done``, naming the transaction, if these are the operations of a settled draft."""
+    if operations and isinstance(operations[-1], StampDraft):
+        if row := books.row(SettledDraft, SettledDraft.key(_identity(operations))):
+            raise Refused(Reason.ALREADY_DONE, row.transaction.hex())
+
+
+def _identity(operations: Sequence[Operation]) -> bytes:
+    """Return the hash of a draft's operations, without those that only say by which route it came."""
+    own = [each for each in operations if not isinstance(each, ExecuteApproved | ExecuteDraft)]
+    return tagged_hash(POSTED_DRAFT_TAG, encode(encode_operations(own)))
+
+
+def _last_reorganised_ms(books: Books, asset: bytes) -> int:
+    """Return when an asset's holdings last changed their units, or 0. Of a retired action, the record date remains."""
+    key = next(chained_history(books, asset), None)
+    if key is None or (change := books.row(Reorganised, key)) is None:
+        return 0
+    action = books.row(ActionRow, ActionRow.key(change.terms.id))
+    return action.ended_ms if action else int.from_bytes(key.removeprefix(Reorganised.prefix(asset))[:8], "big")
