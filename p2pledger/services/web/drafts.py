@@ -12,6 +12,7 @@ import json
 import re
 from collections.abc import Collection
 from dataclasses import replace
+from functools import partial
 from itertools import product
 from typing import Annotated, Any, Final
 
@@ -23,7 +24,9 @@ from p2pledger.client.api.ledger import no_signers_error
 from p2pledger.client.api.order_disclosure import restrictive_orders
 from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.references import INSTRUCTION_KIND
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.custody import entitled_to, is_supervisor
+from p2pledger.market.conditions.parties import customer_of, holder_of
+from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -178,9 +181,28 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
             hint = f"Sign the file first, or send {_TOKEN}"
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
         proposer = guest_party(look.scope) or holder_of(look.read.books, signer)
+        if is_supervisor(look.read.books, proposer):  # Nobody else may learn whose an account is.
+            _require_hidden_from_targets(look, found, proposer)
         return _answer(errand.tray.put(look, proposer, found))
 
     return await errand.answer(keep)
+
+
+def _require_hidden_from_targets(look: ReadContext, found: Draft, proposer: bytes) -> None:
+    """Refuse to store a regulatory order that its target could read here. Raises InvalidInput ``risk_not_accepted``."""
+    books = look.read.books
+    readers = {party for account in found.asked for party, _ in entitled_to(books, account, None)} | found.asked.keys()
+    for order in restrictive_orders(found.transaction.operations):
+        named = getattr(order, "party", b"") or getattr(order, "account", b"")
+        target = customer_of(books, named) or holder_of(books, named) if named else b""
+        if name := look.read.name(target or None):
+            is_exposed = name == look.node or target in readers or is_supervisor(books, target)
+        else:  # It may affect this node's operator.
+            is_exposed = look.read.name(proposer) != look.node
+        if is_exposed:
+            what = "the target may be able to read an order that waits at this node"
+            hint = "Nothing was stored. Collect the signatures in a draft file, or use a regulator's node"
+            raise InvalidInput(what, hint=hint, code="risk_not_accepted")
 
 
 def _as_the_ledger_asks(look: ReadContext, given: Draft, *, has_payer: bool) -> Draft:
@@ -236,7 +258,15 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
             if not await errand.look(lambda look: look.scope.reads_all):
                 hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
                 raise InvalidInput(f"{named[:80]!r} is not an identifier", hint=hint, code="bad_field")
+        # Likewise, it would name the party's other accounts that have a removed key.
+        if operation_kind(name) is SetPolicy and isinstance(account := fields.get("account"), str):
+            await errand.look(partial(_require_reader_of, account))
     return found
+
+
+def _require_reader_of(account: str, look: ReadContext) -> None:
+    if not look.scope.reads_all and not look.scope.may_read(look.names.find_account(account) or bytes(32)):
+        raise look.scope.refusal(f"the keys of {account[:80]!r}")
 
 
 async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature) -> DraftAnswer:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from p2pledger import InvalidInput, accept_risk, sync
+from p2pledger import InvalidInput, Keypair, accept_risk, sync
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.primitives.codec import encode
 from tests.cluster.institutions.market import CASH, Market, market_in
@@ -105,6 +105,31 @@ def test_an_order_cannot_be_posted_field_by_field(closed: Market) -> None:
             ledger.do("post_draft", expires_ms="1h", **fields)
         with pytest.raises(InvalidInput, match="to its target"):
             ledger.do("add_approval_step", approval="5a" * 32, rest="00" * 32, **fields)
+
+
+def post_by_http(market: Market, web, name: str, operation: str, **fields) -> tuple[int, dict]:
+    body = json.dumps({"operations": [{"operation": operation, "fields": fields}]}).encode()
+    response, answer = web.ask("/api/v1/drafts", "POST", body, **token(market, web, name))
+    return response.status, json.loads(answer)
+
+
+def test_a_node_stores_no_order_that_its_target_could_read_there(closed: Market) -> None:
+    freeze = {"authority": "FSA", "approver": "Court", "power": "freeze"}
+    with served(closed.folder("A")) as web:
+        web.reach(1)
+        for target in ({"party": "A"}, {"account": "Audit"}, {"asset": CASH}):
+            assert post_by_http(closed, web, "FSA", "order", **freeze, **target)[1]["code"] == "risk_not_accepted"
+        assert web.get("drafts", **token(closed, web, "FSA"))["lines"] == []
+        assert post_by_http(closed, web, "FSA", "order", **freeze, party="Birch")[0] == 200
+
+
+def test_a_drafted_change_of_keys_names_no_account_to_a_stranger(closed: Market) -> None:
+    change = {"account": "Birch", "policy": f"1 of {Keypair.generate().checked_public_key}"}
+    with served(closed.folder("A")) as web:
+        web.reach(1)
+        status, problem = post_by_http(closed, web, "Elm", "set_policy", **change)
+        assert (status, "may not read the keys" in problem["detail"]) == (403, True)
+        assert post_by_http(closed, web, "Birch", "set_policy", **change)[0] == 200
 
 
 def put_court_in_custody(closed: Market) -> None:
