@@ -97,7 +97,7 @@ class Spelling:
     """The decimal separator and the order of dates of one table. Observe all its cells before reading any.
 
     04.01.2027 has the day first, unless other dotted dates show otherwise. With ``has_dotted_days``, so has 28.12.26,
-    which in East Asia has the year first.
+    which in East Asia has the year first. Such a date is refused if the table's other dates would give another day.
     """
 
     def __init__(self, given: Format, *, has_dotted_days: bool) -> None:
@@ -112,8 +112,6 @@ class Spelling:
         self._dotted_orders = Counter[str]()
         self._has_late_date_cell = False
         self._mark = self._order = ""
-        self.warning = ""
-        """Names the first dotted date that was read day first although the table's other dates have the month first."""
 
     def observe_number(self, cell: Cell) -> None:
         if not isinstance(cell, str) or cell.isdecimal():
@@ -241,10 +239,8 @@ class Spelling:
                 )
                 raise ValueError(f"{why}. If {text[:10]} is right, give --dates")
         day = self._day(text, readings, note if note in _FIRST else self._order_of(text))
-        if note not in _FIRST and self._order == "mdy" and readings.get("mdy", day) != day and not self.warning:
-            self.warning = (
-                f"{text} is read as {day}, but other dates have the month first. If it has too, give --dates mdy"
-            )
+        if note not in _FIRST and not self._given.dates:
+            self._require_no_other_reading(text, readings, day)
         zone = zone or note * (note not in _FIRST)
         if not zone or not clock:  # Midnight is how spreadsheets write a date.
             return day
@@ -261,8 +257,15 @@ class Spelling:
         except OverflowError:
             raise ValueError(f"{text} is outside the supported range of dates") from None
 
+    def _require_no_other_reading(self, text: str, readings: dict[str, str], day: str) -> None:
+        """Refuse a dotted date that is another day in the order which some of the table's dates prove."""
+        for order in self._orders if _DOTTED.search(text) else ():
+            if readings.get(order, day) != day:
+                why = f"other dates have the {_FIRST[order]} first"
+                raise ValueError(f"{text} may mean {day} or {readings[order]}, since {why}. Give --dates")
+
     def _order_of(self, text: str) -> str:
-        """Return the order of a date's parts. Dates with slashes say nothing about one with dots."""
+        """Return the order of a date's parts. Dates with slashes do not decide that of one with dots."""
         dotted = None if self._given.dates else _DOTTED.search(text)
         if dotted and (self._has_dotted_days or len(dotted[1]) == 4):
             return max(self._dotted_orders, key=self._dotted_orders.__getitem__, default="dmy")

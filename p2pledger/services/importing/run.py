@@ -194,7 +194,7 @@ class _Run:
         await self._sender.load()  # Before the rows are looked up: a draft completed in between is not posted again.
         for table in (self._standing, holdings, trades):
             await table.check()
-        self._warn(*self._staging.warnings, *holdings.warnings(), *trades.places.warnings())
+        self._warn(*holdings.warnings(), *trades.places.warnings())
         await trades.unreferenced.compare(self._sender.drafted_trades())
         self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
         self._warn(*await warn_of_own_accounts(market, {account for account, _ in trades.positions}))

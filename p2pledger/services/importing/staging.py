@@ -93,7 +93,6 @@ class Staging:
         self._sql.executescript(_SCHEMA)
         self._sources: list[tuple[str, str]] = []
         self.problem_count = 0
-        self.warnings: list[str] = []
         self.sheets: list[Sheet] = []
         self.unknown: dict[str, dict[str, None]] = {}
 
@@ -119,9 +118,6 @@ class Staging:
             self._connection.executemany("INSERT OR REPLACE INTO results VALUES (?, ?, ?)", self._results)
             self._results.clear()
         return self._connection
-
-    def warn(self, source: int, text: str) -> None:
-        self.warnings.append(": ".join(filter(None, (*self._sources[source], text))))
 
     def add_source(self, file: str, sheet: str = "") -> int:
         self._sources.append((file, sheet))

@@ -148,8 +148,6 @@ class TableReader:
         pages = self._staging.spooled(self._pages(header, rows, on_page))
         self._spelling.decide()
         self._convert(pages)
-        if self._spelling.warning:
-            self._staging.warn(self._source, self._spelling.warning)
 
     def survey(self, rows: Rows) -> None:
         """Note the unknown words and unnamed columns of a table that lacks a column, for the draft of a mapping."""
