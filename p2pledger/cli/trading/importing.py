@@ -64,7 +64,7 @@ def import_files(
         typer.Option("--mapping", metavar="FILE", help="How to read the files. A dry run drafts one that is missing."),
     ] = None,
     party: Annotated[
-        str, typer.Option("--party", metavar="NAME", help="Whose purchases and sales a file with counterparties lists.")
+        str, typer.Option("--party", metavar="NAME", help="Whose blotter it is; only that firm's sides enter.")
     ] = "",
     zone: Annotated[
         str, typer.Option("--zone", metavar="ZONE", help="The time zone in which timestamps become dates.")
@@ -76,7 +76,7 @@ def import_files(
         ),
     ] = "",
     correct: Annotated[
-        bool, typer.Option("--correct", help="Cancel and rebook each trade whose row has changed.")
+        bool, typer.Option("--correct", help="Correct each side, or rebook each trade, whose row has changed.")
     ] = False,
     reverse: Annotated[
         bool, typer.Option("--reverse", help="Let corrections undo settled trades, by opposite trades.")
@@ -85,14 +85,14 @@ def import_files(
         bool, typer.Option("--all-problems", help="Print every problem, instead of a few rows for each cause.")
     ] = False,
     own_side: Annotated[
-        bool, typer.Option("--own-side", help="Enter only the party's side of each trade, for the ledger to match.")
+        bool, typer.Option("--own-side", help="Refuse a trade that names no party, instead of booking both sides.")
     ] = False,
     separate: Annotated[
         list[str] | None,
         typer.Option(
             "--separate",
             metavar="REFERENCE",
-            help="A further trade with terms that another party has stated; may be repeated.",
+            help="A further trade, although another party has stated similar terms; may be repeated.",
         ),
     ] = None,
     place_of_trade: Annotated[
@@ -108,7 +108,8 @@ def import_files(
 
     Every row is checked first, and nothing is sent if one is bad (exit code 2). A row enters once: after a crash, run
     the same command again. Rows that others must sign become drafts. At the end the holdings are reconciled with the
-    files (exit code 1 on a break or a refusal). Loading a file again lists where it differs from the ledger.
+    files. Loading a file again lists where it differs from the ledger. A break, a difference or a refusal gives exit
+    code 1.
 
     \b
     Examples: p2pledger import --sample market.xlsx
@@ -169,7 +170,7 @@ def import_files(
         if not all_problems:
             _print_groups(report.problem_groups, report.problem_count, print)
         _print(report)
-        if format.own_side and report.trades.get("pending") and not dry_run:
+        if report.has_sides and report.trades.get("pending") and not dry_run:
             say("A trade settles once both sides agree. 'p2pledger instruction breaks WHO' lists those that differ.")
     has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
     if draft:

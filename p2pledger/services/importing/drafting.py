@@ -9,7 +9,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.text.toml_tables import toml_value
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, NET_AMOUNT, SKIP, UNDECIDED, Format
@@ -19,7 +18,7 @@ from p2pledger.services.importing.vocabulary import CHARGE, HEADERS, WORDS, key_
 
 _SETTINGS: Final = (
     ("table", '"trades"', "or holdings, instruments or parties"),
-    ("own_side", "true", "each row is only the party's side, which the counterparty's must match"),
+    ("own_side", "true", "refuse a row that names no party, instead of booking both of its sides"),
     ("cash_tolerance", '"0.05"', "by which the counterparty's side may differ, instead of the market's setting"),
     ("decimal", '","', "the decimal separator, where 1.234 is ambiguous"),
     ("dates", '"dmy"', "or mdy or ymd, where 01/02/26 is ambiguous"),
@@ -85,11 +84,6 @@ def _draft_settings(report: Report, format: Format) -> Iterator[str]:
         "references": BY_CONTENT
         * any("reference" in x.missing and UNDECIDED not in _propose_columns(x).values() for x in report.sheets),
     }
-    drafted["own_side"] = (
-        Gate.TRADES_SETTLE_ONCE.applies(report.rules_version)
-        and BY_CONTENT not in (format.references, drafted["references"])
-        and any({"counterparty", "reference"} <= set(sheet.columns.values()) for sheet in report.sheets)
-    )
     causes = " ".join(problem.cause for group in report.problem_groups for problem in group.examples)
     named = set(re.findall(r"(?<=--)\w+|\w+(?= = | in a mapping)|\w+_\w+", causes)) - {"ignore"}
     if any(map(_has_open_charges, report.sheets)):

@@ -17,6 +17,7 @@ from p2pledger.primitives.market.instructions import Instruct, Leg
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.bookings import FirmTrade
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.staging import Row, Staging
@@ -84,6 +85,10 @@ def may_have_had_terms(market: Market, line: FirmTrade, trade: Trade) -> bool:
     paid = sum(x.amount for x in line.legs if (x.giver, x.taker, x.asset) == (buyer, seller, trade.money))
     has_delivery = bool(assets) if line.has_other_assets else trade.asset in assets
     return has_delivery and (line.has_other_amounts or abs(paid - trade.amount) <= tolerance_of(market, trade))
+
+
+def name_of(line: FirmTrade) -> str:
+    return escape_invisible(line.reference or line.own_reference) or line.id.hex()[:16]
 
 
 def refuse_repeat(staging: Staging, row: Row, trade: Trade, cause: str) -> None:

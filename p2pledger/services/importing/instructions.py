@@ -67,7 +67,6 @@ class Options(NamedTuple):
     references: str = ""
     correct: bool = False
     reverse: bool = False
-    is_own_side: bool = False
     separate: frozenset[bytes] = frozenset()
     """The salts of the references that are declared further trades."""
 

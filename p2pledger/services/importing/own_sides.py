@@ -1,8 +1,8 @@
-"""Finds the rows of an own-side import on the ledger, and plans their corrections.
+"""Finds the rows of a firm's blotter on the ledger, and plans their corrections.
 
 Such a row is one instruction of its party, which the ledger matches with the counterparty's. A row that an import of
 both sides has booked is turned back into a row of that kind, so that it never enters again. From rules version 8
-on the opposite holds too: a row whose side is on the ledger is that side, with or without ``own_side``.
+on the opposite holds too: a row whose side is on the ledger is that side, even if its file names no party.
 """
 
 from __future__ import annotations
@@ -32,16 +32,21 @@ from p2pledger.services.importing.vocabulary import AMEND, PLACE_OF_TRADE
 
 
 class OwnSideSearch(Search):
+    reads_sides = False
+    """Whether some rows were read as sides."""
+    reads_both_sides = False
+    """Whether some rows were read as booking both sides."""
     has_sides = False
-    """Whether a row has turned out to be a side."""
+    """Whether a row of both sides has turned out to be a side."""
     has_both_sides = False
-    """Whether a row of an own-side import has turned out to book both sides."""
+    """Whether a side has turned out to book both sides."""
 
     def _keys(self, found: InstructionRow) -> list[bytes]:
-        if not self._options.is_own_side:
-            return super()._keys(found)
+        salts = super()._keys(found)
+        if not self.reads_sides:
+            return salts
         sender = self._market.sender(found.by, found.counterparty)
-        keys = [side_key(sender, salt) for salt in super()._keys(found)]
+        keys = [side_key(sender, salt) for salt in salts] + (salts if self.reads_both_sides else [])
         if found.reference:
             keys.append(
                 side_key(
@@ -78,7 +83,8 @@ class OwnSideSearch(Search):
                 self.has_sides = True
                 self._staging.set_data(row, tuple(trade.own_side(self._market)))
         if not trade.by:
-            named = [each for each in found if each[1].line.reference or not self._options.is_own_side]
+            was_side = self.reads_sides and bool(trade.as_both[0])
+            named = [each for each in found if each[1].line.reference or not was_side]
             return await super()._decide(row, trade, [x for x in named if not await self._is_namesake(trade, *x)])
         both, own, agreed = trade.both_sides(), [], []
         for asked, each in found:

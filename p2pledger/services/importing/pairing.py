@@ -13,6 +13,8 @@ waiting side with another calendar or client would not match, but booking both s
 Whether a side is new, a repeat, a counterpart or a conflict, and the whole last line, is the ledger's answer
 (``answers.py``, or the side's outcome). Only under older rules does the importer guess that (``legacy_pairing.py``).
 
+Any other row of both sides is refused if another party has stated a similar trade that no row is (``near_trades.py``).
+
 Own sides meet bookings and venues' trades in the same way. Cash may differ by the row's tolerance, and each trade
 serves one row. If the other firm books in the meantime, the ledger refuses the row (``bookings/rules.py``), which is
 then *deferred* and compared again. A draft cannot carry a common reference, so a row that has one is never drafted.
@@ -21,7 +23,7 @@ then *deferred* and compared again. A draft cannot carry a common reference, so 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import chain
 from typing import Final, NamedTuple
@@ -47,6 +49,7 @@ from p2pledger.services.importing.equal_terms import (
     fetch_earlier_trades,
     fetch_trades,
     may_have_had_terms,
+    name_of,
     refuse_repeat,
     retired_days,
     terms_by_counterparty,
@@ -55,6 +58,7 @@ from p2pledger.services.importing.equal_terms import (
 )
 from p2pledger.services.importing.instructions import PENDING, Options
 from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.near_trades import NearTrades
 from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, PairedRow
 from p2pledger.services.importing.sending import ENTERED_AS_SIDE, Job, Sender, refusal
 from p2pledger.services.importing.staging import PAGE, Row, Staging, State
@@ -138,6 +142,8 @@ class Pairing:
             self._keep_common_references(sender)
         if self.has_named_venues:
             self._keep_named_venues(sender)
+        if self._market.has_bookings and has_rivals:
+            self._refuse_similar(sender)
         if self._has_blotter:
             booked = {deal for stated in self._stated.values() for deal in stated.booked}
             await self.unattributed.compare_with_drafts(sender, booked)
@@ -153,7 +159,6 @@ class Pairing:
         for row, trade in self._unpaired_rows(sender):  # A near amount must not take another row's exact one.
             await self._pair_by_terms(row, trade, 0, sender)
         await self._ask_about_venue_trades(sender, retired_day)
-        named: dict[bytes, bytes] = {}
         unpaired = defaultdict[bytes, ByTerms[int]](ByTerms)
         for row, trade in self._unpaired_rows(sender):
             firm, other = map(self._market.firm, (trade.own, trade.other))
@@ -172,17 +177,39 @@ class Pairing:
                 self.refuse(row, trade, f"{cause}. If it is that, remove the row")
             elif other in self.days:  # The files have the blotters of both firms.
                 terms = terms_of(self._market, trade)
-                if trade.common_reference and named.get(self._lists.key_mark(trade)) == other:
-                    self._staging.mark(row, State.DEFERRED)
-                elif rows := next(unpaired[other].within(terms, tolerance), None):
+                if rows := next(unpaired[other].within(terms, tolerance), None):
                     rows.pop()
                     self._staging.mark(row, State.DEFERRED)
                 elif not trade.by:
                     unpaired[firm].add(terms, row.id)
-                    if trade.common_reference:
-                        named[self._lists.key_mark(trade)] = firm
         self._find_repeating_corrections(unpaired)
         await self._ask_about_pairs()
+
+    def _refuse_similar(self, sender: Sender) -> None:
+        """Refuse each row that would book both sides, while another party's similar trade has found no row."""
+        market = self._market
+        rows = [(row, trade) for row, trade in self._unpaired_rows(sender) if not trade.by]
+        for firm in {market.firm(trade.own) for _, trade in rows}:
+            rivals = self._rivals_of(firm, sender)
+            for _, trade in rows:
+                if market.firm(trade.other) == firm:
+                    rivals.add(trade, f"trade {trade.reference} of the counterparty's file")
+            for row, trade in rows if rivals else ():
+                if market.firm(trade.own) == firm and (name := rivals.find_similar(trade)):
+                    self.refuse(row, trade, f"{name} may be this trade, with other terms. Correct the wrong one")
+
+    def _rivals_of(self, firm: bytes, sender: Sender) -> NearTrades:
+        """Return the trades and drafts that a firm's counterparties have stated, and that no row has taken."""
+        stated, rivals = self._stated[firm], NearTrades(self._market)
+        deals = {x.deal for bookings in stated.bookings.lists.values() for x in bookings if not x.is_separate}
+        compared = {x.id for kind in (stated.by_terms, stated.listed) for lines in kind.lists.values() for x in lines}
+        for line in stated.trades.values():
+            if line.id in deals or line.id in compared:
+                rivals.add(line, f"trade {name_of(line)}")
+        for draft, drafted in sender.open_trade_drafts() if deals else ():
+            if drafted.id in deals:
+                rivals.add(drafted, f"draft {draft.id.hex()[:16]}")
+        return rivals
 
     async def _ask_about_venue_trades(self, sender: Sender, retired_day: int) -> None:
         """Ask the ledger which rows would meet a venue's trade or an allocation, and plan those as sides."""
@@ -333,6 +360,7 @@ class Pairing:
                 await self._load_bookings(firm, stated, sender)
                 await self._lists.load(firm, min(self.days[firm]), max(self.days[firm]))
             needs_all = self.needs_all_trades or self._lists.has_trades_of_others(firm)
+            needs_all |= any(not x.draft for bookings in stated.bookings.lists.values() for x in bookings)
             stated.trades = await fetch_trades(
                 self._market.client, firm, self.days[firm], partial(self._is_unseen, firm), all=needs_all
             )
@@ -505,7 +533,7 @@ class Pairing:
         if attributed := [each for each in lines if not each.is_unattributed]:
             self._take(row, trade, min(attributed, key=lambda each: each.status == "unmatched"))
         elif lines:
-            name = escape_invisible(lines[0].reference) or lines[0].id.hex()[:16]
+            name = name_of(lines[0])
             cause = f"trade {name} entered with these terms before rules version 8, or from a file without a party"
             self.refuse(row, trade, f"{cause}. If it is that, remove the row")
         return bool(lines)
@@ -622,7 +650,7 @@ class Pairing:
         await sender.enter(_pages(self._shared), lambda job, outcome: None)
 
     async def warnings(self) -> list[str]:
-        """Return the warnings about other firms' bookings that no row has paired, but that resemble one."""
+        """Return the warnings about other firms' bookings that resemble a side, or a row declared separate."""
         found: list[str] = []
         for firm, stated in self._stated.items():
             if any(stated.bookings.lists.values()):
@@ -631,11 +659,16 @@ class Pairing:
         return found[:MAX_LISTED]
 
     async def missing(self) -> list[Discrepancy]:
-        """Return the firms' trades and sides of the files' trade dates that no row is."""
+        """Return the firms' trades and sides of the files' trade dates that no row is.
+
+        A trade that was reversed needs no row, and ``unreferenced.py`` compares the trades without references.
+        """
         market, found = self._market, list[Discrepancy]()
         for stated in self._stated.values():
             named = {_trade_key(x) for x in stated.trades.values() if x.source == "own" and x.status == "unmatched"}
-            for line in stated.trades.values():
+            for line in _without_reversed(stated.trades.values()):
+                if DERIVED_REFERENCE.fullmatch(line.reference):
+                    continue
                 is_disputed = bool(line.reference) and _trade_key(line) in named  # Its conflicting side is listed.
                 if line.source == "own" or (line.status != "unmatched" and not is_disputed):
                     await market.look_up(account for leg in line.legs for account in (leg.giver, leg.taker))
@@ -664,6 +697,21 @@ def _venue_subjects(stated: _Stated) -> Iterator[tuple[int, bytes]]:
 def _trade_key(line: FirmTrade) -> tuple[object, ...]:
     delivery = line.legs[0]
     return line.reference, line.trade_day, delivery.asset, frozenset((delivery.giver, delivery.taker))
+
+
+def _without_reversed(lines: Iterable[FirmTrade]) -> Iterator[FirmTrade]:
+    """Leave out each settled trade and its reversal, which has the same reference and the opposite legs."""
+    settled = defaultdict[tuple[object, ...], list[FirmTrade]](list)
+    for line in lines:
+        legs = frozenset((x.giver, x.taker, x.asset, x.amount) for x in line.legs)
+        opposite = frozenset((x.taker, x.giver, x.asset, x.amount) for x in line.legs)
+        if line.status != "settled" or not line.reference:
+            yield line
+        elif reversed_trades := settled[line.reference, line.trade_day, opposite]:
+            reversed_trades.pop()
+        else:
+            settled[line.reference, line.trade_day, legs].append(line)
+    yield from chain.from_iterable(settled.values())
 
 
 def _pages(jobs: list[Job]) -> Iterator[list[Job]]:

@@ -161,6 +161,9 @@ class Discrepancy:
     sheet: str = ""
     row: int = 0
 
+    def __str__(self) -> str:
+        return escape_invisible(f"trade {self.reference or self.instruction[:16]} ({self.kind}): {self.detail}")
+
 
 @dataclass(frozen=True, slots=True)
 class PairedRow:
@@ -182,8 +185,9 @@ class Report:
     ``sheets`` says what was read, and ``corrections`` lists up to 1,000. ``unknown`` has the names and words that were
     not understood, by the table of a mapping's ``values`` that can translate them. ``problem_groups`` has the problems
     by cause, for up to 100 causes. ``approvals`` has the approval requests of a clerk's rows, each with their number.
-    ``discrepancies`` has the first 1,000 of ``discrepancy_count``, which do not affect ``ok``. ``paired`` has up to
-    1,000 rows. ``invitations`` has the path of a file for each new party that has yet to accept its registration.
+    ``discrepancies`` has the first 1,000 of ``discrepancy_count``, and ``paired`` up to 1,000 rows.
+    ``invitations`` has the path of a file for each new party that has yet to accept its registration.
+    ``has_sides``: some rows are only their firm's side, and settle once the counterparty's side matches.
     """
 
     is_valid: bool
@@ -207,11 +211,12 @@ class Report:
     discrepancy_count: int = 0
     paired: tuple[PairedRow, ...] = ()
     invitations: Mapping[str, str] = field(default_factory=dict)
+    has_sides: bool = False
 
     @property
     def ok(self) -> bool:
-        """Whether there is no problem and no break. Rows may still wait for signatures."""
-        return not self.problem_count and not self.breaks
+        """Whether there is no problem, break or discrepancy. Rows may still wait for signatures."""
+        return not (self.problem_count or self.breaks or self.discrepancy_count)
 
     @property
     def is_complete(self) -> bool:
@@ -225,6 +230,6 @@ class Report:
             what = f"nothing was sent, because of problems in the files ({self.problem_count:,})"
             raise InvalidInput(what, why=str(self.problems[0]), code="bad_rows")
         if not self.ok:
-            why = str((*self.problems, *self.breaks)[0])
+            why = str((*self.problems, *self.breaks, *self.discrepancies)[0])
             raise P2PLedgerError("the ledger does not agree with the files", why=why, code="not_reconciled")
         return self

@@ -51,11 +51,7 @@ _ATTEMPTS: Final = 3
 """How often to try reading holdings and trades without the ledger changing between the reads."""
 _BOTH_SIDES: Final = (
     "each row books both sides, so a trade settles twice if the counterparty states it under another reference. "
-    "--own-side prevents that"
-)
-_OTHER_TERMS: Final = (
-    "each row books both sides, so a trade settles twice if the counterparty books it with other terms, and both are "
-    "signed. --own-side shows that as a break"
+    "From rules version 7 on, --party prevents that"
 )
 _OPEN_DRAFTS: Final = (
     "some rows are in open drafts or requests that book both sides, so they settle twice if the counterparty states "
@@ -82,20 +78,21 @@ async def import_market(
 ) -> Report:
     """Import files into the network of a cluster's or an institution's ``directory``, with the keys there.
 
-    Nothing is sent if a row is bad, or in a ``dry_run``. Bad rows, refusals and breaks are in the report, not raised;
-    ``on_problem`` gets every problem, however many there are. ``progress`` may be called from another thread.
+    Nothing is sent if a row is bad, or in a ``dry_run``. Bad rows, refusals, breaks and discrepancies are in the
+    report, not raised; ``on_problem`` gets every problem, however many there are. ``progress`` may be called from
+    another thread.
     ``timeout_s`` is for each 1,024 rows. After any error or cancellation, calling it again continues the import.
     It waits for other imports with the same directory.
 
     With ``correct``, a row that differs from its trade on the ledger cancels and rebooks that trade. With ``reverse``,
     a correction may also undo a settled trade, by an opposite one. ``separate`` has the references of new rows that
-    are further trades, although another party has stated equal terms.
+    are further trades, although another party has stated equal or similar terms.
     """
     format = format or Format()
     if isinstance(separate, str):
         raise InvalidInput("separate needs a list of references", code="usage")
     salts = frozenset(reference_salt(plain_reference(each)) for each in separate)
-    options = Options(format.references, correct, reverse, format.own_side, salts)
+    options = Options(format.references, correct, reverse, salts)
     async with exclusive(Path(directory), progress):
         remote = RemoteNetwork(Path(directory), node=node)
         with Staging() as staging:
@@ -208,9 +205,9 @@ class _Run:
         await trades.check_new(self._sender.has_draft)
         if are_rows_readable:  # Otherwise the trade of a bad row would count as missing.
             trades.pairing.needs_all_trades |= is_reload
-            trades.pairing.lists_missing = is_reload
+            trades.pairing.lists_missing = trades.repeats_rows
             await trades.pairing.plan(self._sender, trades.search.retired_day)
-            self._missing = await trades.pairing.missing() if is_reload else []
+            self._missing = await trades.pairing.missing() if trades.pairing.lists_missing else []
             await trades.check_pending_sides(self._sender)
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
@@ -222,9 +219,9 @@ class _Run:
             why = "she alone would hold their keys"
             raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
         self._warn(*self._standing.warnings())
-        if has_own_drafts or (trades.has_blotter and self._staging.counts("trades")[State.NEW]):
-            is_guarded = market.has_bookings and trades.pairing.days
-            self._warn(_OTHER_TERMS if is_guarded else _OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES)
+        has_new_trades = trades.has_blotter and self._staging.counts("trades")[State.NEW]
+        if not market.has_bookings and (has_own_drafts or has_new_trades):  # These rules cannot compare bookings.
+            self._warn(_OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES)
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)
@@ -310,6 +307,7 @@ class _Run:
             approvals=dict(sender.approvals),
             rules_version=self._market.rules_version,
             warnings=self._warnings,
+            has_sides=self._trades.has_sides,
             discrepancies=tuple(discrepancies[:MAX_LISTED]),
             discrepancy_count=len(discrepancies),
             paired=tuple(self._trades.pairing.paired.values()),

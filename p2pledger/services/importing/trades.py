@@ -95,9 +95,12 @@ class Trades:
         salt, earlier = self._options.salt(written, trade_day), None
         if replaces and self._options.salt(replaces, trade_day) == salt:
             action, replaces = AMEND, ""
-        by, both_salt = await self._own_party(row, party) if self._format.own_side else b"", salt
+        by, both_salt = await self._own_party(row, party) if self._is_side(party) else b"", salt
         if by:
             salt = side_key(by, salt)
+            self.search.reads_sides = True
+        else:
+            self.search.reads_both_sides = True
         try:
             self._staging.claim("trades", salt, row, "reference")
         except BadCell:
@@ -136,6 +139,11 @@ class Trades:
             self._replace(row, trade, replaces)
         self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
 
+    def _is_side(self, party: str) -> bool:
+        """Return whether a row is only its party's side. A side needs a reference, and rules that have sides."""
+        has_sides = Gate.TRADES_SETTLE_ONCE.applies(self._market.rules_version)
+        return self._format.own_side or (bool(party) and has_sides and self._format.references != BY_CONTENT)
+
     async def _own_party(self, row: Row, party: str) -> bytes:
         """Return the sender of a row's side."""
         if not Gate.TRADES_SETTLE_ONCE.applies(self._market.rules_version):
@@ -168,7 +176,7 @@ class Trades:
         if self._format.cash_tolerance and trade.amount:
             tolerance = units("cash_tolerance", self._format.cash_tolerance, self._market.assets[trade.money])
         common = plain_reference(row.data[15])
-        self.pairing.has_common_references |= bool(common) and not self._format.own_side
+        self.pairing.has_common_references |= bool(common) and not of_side
         if common or self._market.signer(own) != self._market.firm(own):
             self.pairing.needs_all_trades = True
         is_daily = self._options.is_daily
@@ -180,9 +188,10 @@ class Trades:
         Return whether one of these drafts is ours, and stays open.
         """
         has_own = False
-        for row in self._staging.rows("trades", State.NEW) if sender.has_drafts and self._format.own_side else ():
-            both = Trade(*row.data).both_sides()
-            if not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
+        for row in self._staging.rows("trades", State.NEW) if sender.has_drafts and self.search.reads_sides else ():
+            trade = Trade(*row.data)
+            both = trade.both_sides()
+            if trade.by and not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
                 self._staging.set_data(row, tuple(both))
                 self.search.has_both_sides = True
                 has_own |= sender.has_draft(both.salt) and not both.is_cancellation
@@ -190,7 +199,7 @@ class Trades:
 
     async def check_pending_sides(self, sender: Sender) -> None:
         """Refuse a row of both sides whose own side waits for approval. One that the ledger refused is withdrawn."""
-        if self._format.own_side or not sender.has_drafts:
+        if not (self.search.reads_both_sides and sender.has_drafts):
             return
         for row in self._staging.rows("trades", State.NEW, State.PRESENT):
             trade = Trade(*row.data)
@@ -199,7 +208,7 @@ class Trades:
             if sender.was_refused(salt := side_key(self._market.own[0], trade.salt)):
                 await sender.withdraw(row, salt)
             elif sender.has_draft(salt):
-                self._staging.fail(row, "reference", "it waits for approval as one side. Give --own-side")
+                self._staging.fail(row, "reference", "it waits for approval as one side. Give --party")
 
     async def _read_trade(
         self, row: Row, salt: bytes = b"", reference: str = "", marks: tuple[str, bool, str] = ("", False, "")
@@ -528,13 +537,18 @@ class Trades:
         await self.search.again(rows(), sum(1 for _ in rows()))
 
     @property
+    def repeats_rows(self) -> bool:
+        """Whether the files are loaded again. A file of new rows and corrections need not have the whole day."""
+        return any(not Trade._make(row.data).action for row in self._staging.rows("trades", State.PRESENT))
+
+    @property
     def has_sides(self) -> bool:
         """Whether some rows are only their firm's side."""
-        return self._format.own_side or self.search.has_sides or self.pairing.has_sides
+        return self.search.reads_sides or self.search.has_sides or self.pairing.has_sides
 
     @property
     def _has_only_sides(self) -> bool:
-        return self._format.own_side and not self.search.has_both_sides
+        return self.search.reads_sides and not (self.search.reads_both_sides or self.search.has_both_sides)
 
     def _counted_account(self, trade: Trade) -> bytes:
         """Return the only account whose holdings a row accounts for; empty if the other has no rows of its own."""

@@ -1,4 +1,4 @@
-"""Refuses the rows of equal terms that ``pairing.py`` cannot pair, because a row or a draft is no firm's booking.
+"""Refuses the rows of equal or near terms that ``pairing.py`` cannot pair: a row or a draft is no firm's booking.
 
 A file that names no party may still be a blotter, if one firm takes part in all of its trades. A draft from before
 rules version 8 becomes a booking only when it is executed.
@@ -12,7 +12,6 @@ from contextlib import suppress
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.primitives.responses.bookings import FirmTrade
-from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.equal_terms import (
     UNAVAILABLE,
@@ -20,6 +19,7 @@ from p2pledger.services.importing.equal_terms import (
     fetch_earlier_trades,
     fetch_trades,
     may_have_had_terms,
+    name_of,
     refuse_repeat,
     retired_days,
     terms_by_counterparty,
@@ -27,6 +27,7 @@ from p2pledger.services.importing.equal_terms import (
 )
 from p2pledger.services.importing.instructions import Options
 from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.near_trades import NearTrades
 from p2pledger.services.importing.sending import Sender
 from p2pledger.services.importing.staging import Row, Staging, State
 
@@ -62,14 +63,15 @@ class UnattributedRows:
                 yield row, trade, self._market.firm(account)
 
     async def compare_with_drafts(self, sender: Sender, booked: set[bytes]) -> None:
-        """Refuse the rows that equal an open draft, unless it is among the ``booked`` deals that pairing has seen."""
-        market, drafts = self._market, ByTerms[tuple[bytes, bytes, bytes]]()
+        """Refuse the rows that resemble an open draft, unless it is among the ``booked`` deals that pairing saw."""
+        market, drafts, near = self._market, ByTerms[tuple[bytes, bytes, bytes]](), NearTrades(self._market)
         for line, drafted in list(sender.open_trade_drafts()):
             if self._staging.find("trades", drafted.salt) is None:
                 for account in filter(None, (drafted.by, drafted.counterparty)):
                     with suppress(RequestFailed):  # A draft may name an account that does not exist.
                         await market.read_policy(account)
                 drafts.add(terms_of(market, drafted), (line.id, market.firm(line.by), drafted.id))
+                near.add(drafted, f"draft {line.id.hex()[:16]}")
         for row, trade, firm in self.new_rows() if drafts.lists else ():
             if trade.own and not market.keys_of(trade.other):  # The ledger executes only one of two equal drafts.
                 continue
@@ -79,9 +81,18 @@ class UnattributedRows:
                         self._staging, row, trade, f"draft {draft.hex()[:16]} has these terms. Sign or decline it"
                     )
                     break
+            else:
+                self._refuse_near(row, trade, near)
+
+    def _refuse_near(self, row: Row, trade: Trade, near: NearTrades) -> None:
+        if trade.own or self._staging.has_plan(row):  # A correction replaces its trade, and adds none.
+            return
+        if name := near.find_near(trade):
+            cause = f"{name} differs in only one term, and the row names no party. For a firm's blotter, give --party"
+            refuse_repeat(self._staging, row, trade, cause)
 
     async def compare_with_trades(self, retired_day: int) -> None:
-        """Refuse the rows without a party that equal a trade of the ledger or of another table."""
+        """Refuse the rows without a party that resemble a trade of the ledger or of another table."""
         dates: defaultdict[tuple[int, bytes], set[tuple[int, int]]] = defaultdict(set)
         for row, trade, firm in self.new_rows() if self.has_blotter else ():
             if not trade.own:
@@ -112,25 +123,25 @@ class UnattributedRows:
         return row is not None and (row.source == source or self._staging.has_plan(row))
 
     def _compare_table(self, source: int, firm: bytes, lines: list[FirmTrade]) -> None:
-        market, causes = self._market, ByTerms[str]()
+        market, causes, near = self._market, ByTerms[str](), NearTrades(self._market)
         changed = [line for line in lines if line.has_other_assets or line.has_other_amounts]
         for line in lines:
+            near.add(line, f"trade {name_of(line)}")
             for _, terms in terms_by_counterparty(market, firm, line):
-                causes.add(terms, f"trade {_name(line)} has these terms")
+                causes.add(terms, f"trade {name_of(line)} has these terms")
         for row in self._staging.rows("trades", State.NEW):
             if row.source != source and not (trade := Trade._make(row.data)).is_cancellation:
                 causes.add(terms_of(market, trade), f"trade {trade.reference} of another file has these terms")
+                near.add(trade, f"trade {trade.reference} of another file")
         for row, trade, _ in self.new_rows() if causes.lists else ():
             if row.source != source or trade.own:
                 continue
             similar = (
-                f"trade {_name(x)} may have had these terms" for x in changed if may_have_had_terms(market, x, trade)
+                f"trade {name_of(x)} may have had these terms" for x in changed if may_have_had_terms(market, x, trade)
             )
             if cause := next(causes.equal_to(market, trade), "") or next(similar, ""):
                 refuse_repeat(
                     self._staging, row, trade, f"{cause}, and the row names no party. If it is that, remove the row"
                 )
-
-
-def _name(line: FirmTrade) -> str:
-    return escape_invisible(line.reference or line.own_reference) or line.id.hex()[:16]
+            else:
+                self._refuse_near(row, trade, near)

@@ -1,10 +1,11 @@
 """Two firms with their own directories and blotters."""
 
+from contextlib import nullcontext
 from datetime import timedelta
 
 from p2pledger import Refused, sync
 from p2pledger.services.importing import Format, import_market_sync
-from tests.services.importing.imports import TODAY
+from tests.services.importing.imports import TODAY, booking_both_sides
 from tests.services.venues.files import directory_of
 
 SELLER, BUYER, BOND = "broker-1", "broker-2", "CND100000017@CSDC"
@@ -18,20 +19,23 @@ class Firms:
         self.homes = {name: directory_of(cluster, folder / name, name) for name in (SELLER, BUYER)}
         self.opening = cluster.ledger().holdings(BUYER)[BOND]
 
-    def file(self, party, *rows, account="", other=""):
+    def file(self, party, *rows, account="", other="", own_side=True):
+        """Write a blotter, or without ``own_side`` a file that names sellers and buyers but no party."""
         usual, side = (BUYER, "sell") if party == SELLER else (SELLER, "buy")
-        sides = f"{account or party},{other or usual},{side}"
+        header, sides = HEADER, f"{account or party},{other or usual},{side}"
+        if not own_side:
+            header = HEADER.replace("party,counterparty,side", "seller,buyer" if party == SELLER else "buyer,seller")
+            sides = sides.rpartition(",")[0]
         lines = [f"{sides},{TODAY},{self.due},{BOND},CNY@ICBC,{row}{',' * (5 - row.count(','))}" for row in rows]
-        (path := self.folder / f"{party}.csv").write_text("\n".join([HEADER, *lines]))
+        (path := self.folder / f"{party}.csv").write_text("\n".join([header, *lines]))
         return path
 
     def load(self, party, *rows, own_side=True, account="", other="", place="", **options):
-        return import_market_sync(
-            self.file(party, *rows, account=account, other=other),
-            self.homes[party],
-            format=Format(own_side=own_side, defaults={"place_of_trade": place} if place else {}),
-            **options,
-        )
+        has_both_keys = self.homes[party] == self.cluster.directory
+        path = self.file(party, *rows, account=account, other=other, own_side=own_side or has_both_keys)
+        format = Format(defaults={"place_of_trade": place} if place else {})
+        with booking_both_sides() if has_both_keys and not own_side else nullcontext():
+            return import_market_sync(path, self.homes[party], format=format, **options)
 
     def sign_tasks(self, party):
         """Sign every draft that waits for a party, without reading it. Return the codes of the refusals."""
@@ -63,7 +67,8 @@ class Firms:
 
 
 def entered(report):
-    return report.check().tables["trades"].new
+    assert (report.problems, report.breaks) == ((), ())
+    return report.tables["trades"].new
 
 
 def discrepancies(report):

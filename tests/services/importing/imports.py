@@ -4,11 +4,13 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from p2pledger import Keypair, sync
 from p2pledger.services.importing import Report, import_market_sync
+from p2pledger.services.importing.trades import Trades
 from tests.polling import wait_until
 
 BOND = "XS9900000019"
@@ -71,6 +73,18 @@ def started(folder: Path, **options) -> sync.Cluster:
 def desk(tmp_path: Path) -> Iterator[Desk]:
     with started(tmp_path) as cluster:
         yield Desk(cluster, tmp_path)
+
+
+def booking_both_sides():
+    """Make a party's rows book both sides, as rows without references do, and as all did in release 0.7.0."""
+    return patch.object(Trades, "_is_side", lambda self, party: False)
+
+
+@pytest.fixture
+def both_sides() -> Iterator[None]:
+    """One blotter settles alone, so that holdings show how it was read."""
+    with booking_both_sides():
+        yield
 
 
 def places(report: Report) -> list[tuple[str, int, str]]:

@@ -20,6 +20,7 @@ from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.importing import Counts, Format, Report, import_market_sync
 from tests.services.importing.files import with_part
 from tests.services.importing.imports import ANN, BO, BOND, HEADERS, MARKET, TODAY, Desk, places, started, trade
+from tests.services.importing.imports import both_sides as both_sides
 from tests.services.importing.imports import desk as desk
 from tests.services.venues.files import directory_of
 
@@ -41,7 +42,8 @@ def run(desk: Desk, *rows: str, **options) -> Report:
 
 
 def steps(report: Report) -> list[tuple[str, str, str]]:
-    return [(each.reference, " ".join(each.steps), each.state) for each in report.check().corrections]
+    assert (report.problems, report.breaks) == ((), ())
+    return [(each.reference, " ".join(each.steps), each.state) for each in report.corrections]
 
 
 def settle_all(desk: Desk, who: str, bonds: int) -> None:
@@ -156,7 +158,7 @@ def test_a_settled_trade_is_reversed_only_on_request(desk: Desk, monkeypatch, sc
     assert steps(run(desk, *rows, reverse=True)) == steps(run(desk, first[1], correct=True, reverse=True)) == []
     assert desk.transactions() == before
     with_holdings = desk.run(trades=[trade("1", quantity=7, amount="35.00"), *first[1:]])
-    assert (with_holdings.is_complete, with_holdings.breaks) == (True, ())
+    assert ([each.kind for each in with_holdings.discrepancies], with_holdings.breaks) == (["cancelled"], ())
 
 
 @pytest.mark.slow
@@ -355,7 +357,7 @@ def test_trades_of_the_last_release_stay_recognised(desk: Desk, monkeypatch, sca
     assert places(run(desk, trade("000777", "broker-1", days=2))) == [("day", 2, "seller")]
     assert steps(run(desk, trade("000777", days=2) + ";cancel")) == [('="000777"', "cancel", "done")]
 
-    run(desk, trade('="0055"'), trade("56.0")).check()
+    run(desk, trade('="0055"'), trade("56.0"), separate=["55", "56"]).check()
     assert run(desk, trade("55"), trade("'56")).check().tables["trades"] == Counts(present=2)
 
 
@@ -456,6 +458,7 @@ def command(desk: Desk, *words: object):
 
 @pytest.mark.quick_cases("english-options0")
 @pytest.mark.parametrize(("style", "options"), [(english, []), (german, ["--party", ANN]), (chinese, ["--correct"])])
+@pytest.mark.usefixtures("both_sides")
 def test_a_house_style_imports_unedited_and_so_does_its_correction(tmp_path: Path, style, options: list) -> None:
     with started(tmp_path) as cluster:
         desk, path = Desk(cluster, tmp_path), tmp_path / "house.xlsx"
@@ -501,9 +504,9 @@ def test_a_dry_run_drafts_the_mapping(desk: Desk) -> None:
     assert "[values.side]" in command(desk, *options).stdout
     with mapping.open("a", encoding="utf-8") as file:
         file.write(f'[values.side]\nVente = "sell"\n[values.party]\n"QT 基金" = "{BO}"\n')
-    assert Format.load(mapping).own_side
-    mapping.write_bytes(mapping.read_bytes().replace(b"own_side = true", b""))
     assert command(desk, path, "--mapping", mapping).exit_code == 0
+    run(desk, trade("B", quantity=4, amount="20.50"), format=Format(defaults={"party": BO})).check()
+    settle_all(desk, BO, 4)
     assert desk.holdings(BO) == (4, Decimal("479.50"))
 
     mapping.unlink()
@@ -534,5 +537,5 @@ def test_default_imports_are_paired_and_reconciled_in_a_closed_network(desk: Des
     assert len(run(buyer, trade("B", ONE, TWO, days=2)).check().paired) == 1
     sign_everything(desk)
     settle_all(desk, TWO, 111)
-    [found] = run(buyer, trade("B", ONE, TWO, days=2)).check().discrepancies
+    [found] = run(buyer, trade("B", ONE, TWO, days=2)).discrepancies
     assert (found.kind, found.reference) == ("missing", "C")

@@ -1,8 +1,11 @@
 """A drafted mapping asks only what the file leaves open."""
 
+import pytest
+
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from tests.services.importing.files import questions
 from tests.services.importing.imports import ANN, BO, BOND, TODAY
+from tests.services.importing.imports import both_sides as both_sides
 from tests.services.importing.imports import desk as desk
 
 
@@ -12,6 +15,7 @@ def draft(desk, *lines):
     return draft_mapping(import_market_sync(path, desk.cluster.directory, format=format, dry_run=True), format)
 
 
+@pytest.mark.usefixtures("both_sides")
 def test_fees_balances_and_cash_events_are_proposed(desk):
     desk.run().check()
     text = draft(

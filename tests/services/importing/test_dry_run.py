@@ -171,7 +171,7 @@ def test_a_dry_run_warns_if_the_node_has_no_time_for_a_row(cluster, tmp_path, mo
     assert "cannot rehearse" in report.warnings[-1]
 
 
-def test_dotted_dates_beside_month_first_ones_give_a_warning(cluster, tmp_path):
+def test_dotted_dates_beside_month_first_ones_are_refused(cluster, tmp_path):
     trade = "T", "01/29/2026", "02.03.2026", "broker-1", "broker-2", ACTIVE, 1, 1, "CNY", ""
     report = import_market_sync(write(tmp_path, {"trades": [trade]}), cluster.directory, dry_run=True)
-    assert "trades.csv: 02.03.2026 is read as 2026-03-02" in report.warnings[0]
+    assert "02.03.2026 may mean 2026-03-02 or 2026-02-03" in report.problems[0].cause

@@ -198,7 +198,8 @@ def test_fees_a_calendar_a_part_and_a_cancellation_from_asyncio(tmp_path: Path) 
                 ledger.do("allow_partial", account=party, on=True).check()
             ledger.do("settle_part", instruction="2", by=ANN, asset=f"{BOND}@CCDC", quantity=4).check()
         report = desk.run(trades=trades)
-        assert (report.is_complete, report.trades) == (True, {"settled": 1, "pending": 1, "cancelled": 1})
+        assert (report.breaks, report.trades) == ((), {"settled": 1, "pending": 1, "cancelled": 1})
+        assert [(each.reference, each.kind) for each in report.discrepancies] == [("3", "cancelled")]
         assert desk.holdings(BO) == (14, 430)
 
 

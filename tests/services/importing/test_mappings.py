@@ -12,6 +12,7 @@ from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from tests.services.importing.files import problems, read
 from tests.services.importing.imports import ANN, BO, BOND, TODAY, Desk, started
+from tests.services.importing.imports import both_sides as both_sides
 from tests.services.importing.imports import desk as desk
 from tests.services.venues.files import directory_of
 
@@ -208,6 +209,7 @@ def test_a_changed_row_does_not_leave_two_drafts(desk):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("both_sides")
 def test_face_amounts_need_a_face_value_and_the_ledger_overrules_the_settings(desk):
     desk.run().check()
 
@@ -234,6 +236,7 @@ def test_face_amounts_need_a_face_value_and_the_ledger_overrules_the_settings(de
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("both_sides")
 def test_a_face_amount_without_a_price_is_not_taken_for_units(desk):
     desk.run().check()
     load(desk, Format(), [f"{BOND};CCDC;Bond;20"], header="instrument;register;name;face_value").check()

@@ -49,7 +49,7 @@ def test_breaks_are_corrected_and_files_enter_once(firms, p2pledger):
     assert firms.delivered() == 1 + 1 + 4 + 8 + 16
     assert entered(firms.load(SELLER, "6,32,448,cancel")) == 1
     assert entered(firms.load(SELLER, *sales)) == 0
-    assert firms.load(BUYER, *purchases).check().trades == {"settled": 5, "pending": 0, "cancelled": 1}
+    assert firms.load(BUYER, *purchases).trades == {"settled": 5, "pending": 0, "cancelled": 1}
 
 
 @pytest.mark.slow
@@ -77,7 +77,7 @@ def test_common_references_and_replacements(firms):
 def test_an_operator_loads_both_files(firms):
     files = firms.file(SELLER, "1,7,70", "2,7,70"), firms.file(BUYER, "2,7,70", "3,7,70")
     trial = import_market_sync(files[0], firms.cluster.directory, dry_run=True)
-    assert "settles twice" in trial.warnings[0]
+    assert (trial.has_sides, trial.warnings) == (True, ())
     (mapping := firms.folder / "day.toml").write_text(draft_mapping(trial))
     for new in (4, 0):
         report = import_market_sync(files, firms.cluster.directory, format=Format.load(mapping))
@@ -92,20 +92,18 @@ def test_no_row_enters_in_both_ways(firms):
     report = firms.load(SELLER, "X,1,10", "Y,2,30")
     assert (entered(report), len(report.drafts)) == (0, 1)
     assert entered(firms.load(BUYER, "X,1,10", "Y,2,30", "Z,4,80")) == 2
-    assert firms.load(BUYER, "Z,4,80", own_side=False).check().tables["trades"].present == 1
+    assert firms.load(BUYER, "Z,4,80", own_side=False).tables["trades"].present == 1
     assert entered(firms.load(SELLER, "X,1,10", "Y,2,30", "W,4,80")) == 1
-    assert firms.load(SELLER, "W,4,80", own_side=False).check().tables["trades"].present == 1
+    assert firms.load(SELLER, "W,4,80", own_side=False).tables["trades"].present == 1
     assert firms.delivered() == 7
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("own_side", ["true", "false"])
-def test_a_face_amount_meets_the_other_firms_units(tmp_path, own_side):
+def test_a_face_amount_meets_the_other_firms_units(tmp_path):
     with started(tmp_path) as cluster:
         firms, cash = Firms(cluster, tmp_path), cluster.ledger().holdings(SELLER)["CNY@ICBC"]
         with sync.connect(directory_of(cluster, tmp_path / "CSDC", "CSDC")) as ledger:
             ledger.do("set_face_value", by="CSDC", asset=BOND, face_value="1000").check()
-        (mapping := tmp_path / "day.toml").write_text(f"own_side = {own_side}")
         header = "Price,Firm,Counterparty,B/S,Ref,Trade Date,Settle Date,ISIN,Ccy,Accrued,Net Amount"
         terms = f"T,{TODAY},{TODAY + timedelta(2)},{BOND},CNY@ICBC,-20.00,100230.00"
         blotters = {
@@ -114,7 +112,7 @@ def test_a_face_amount_meets_the_other_firms_units(tmp_path, own_side):
         }
         for party in (SELLER, BUYER) * 2:
             (path := tmp_path / f"{party}.csv").write_text(blotters[party])
-            import_market_sync(path, firms.homes[party], format=Format.load(mapping)).check()
+            import_market_sync(path, firms.homes[party]).check()
         assert firms.delivered() == 100
         assert str(cluster.ledger().holdings(SELLER)["CNY@ICBC"] - cash) == "100230.01"
 
@@ -138,8 +136,9 @@ def test_an_operator_loads_two_files_of_sellers_and_buyers(tmp_path, p2pledger):
             path.write_text(f"{header}\nof {party},{SELLER},{BUYER},{TODAY},{TODAY + timedelta(2)},{BOND},7,70,CNY")
             words = "import", path, "-d", cluster.directory
             dry_run = p2pledger(*words, "--dry-run")
-            assert ("settles twice" in dry_run.talk, "--separate" in dry_run.talk + dry_run.data) == (at == 0, at == 1)
-            done = p2pledger(*words, "--own-side", "--party", party, "--json")
+            assert ("--separate" in dry_run.data) == (at == 1)
+            assert "Give --party" in p2pledger(*words, "--own-side").data
+            done = p2pledger(*words, "--party", party, "--json")
             assert (done.code, done.values["tables"]["trades"]["new"]) == (0, at < 2), done
         assert firms.delivered() == 7
 

@@ -1,4 +1,4 @@
-"""Two firms' blotters settle each trade once, whichever of them forgets ``own_side``."""
+"""Two firms' files settle each trade once, whichever of them books both sides."""
 
 from concurrent.futures import ThreadPoolExecutor
 from itertools import product
@@ -99,11 +99,12 @@ def test_further_trades_of_equal_terms_are_not_lost(firms, keys):
     if keys == "both":
         firms.homes = dict.fromkeys(firms.homes, firms.cluster.directory)
     firms.load(SELLER, "X,1,10", "S,10,10", own_side=False).check()
-    firms.load(BUYER, "X,1,10", own_side=False).check()
+    assert entered(firms.load(BUYER, "X,1,10", own_side=False)) == (keys == "own")
     with pytest.raises(InvalidInput, match="no row has"):
         firms.load(BUYER, "B,10,10", own_side=False, separate=["C"])
-    for separate in (["b"], []):
-        assert not firms.load(BUYER, "Y,1,10", "B,10,10", own_side=False, separate=separate).check().paired
+    for separate in (["b", "Y"], []):
+        report = firms.load(BUYER, "Y,1,10", "B,10,10", own_side=False, separate=separate)
+        assert (report.problems, report.paired) == ((), ())
     assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == []
     assert firms.delivered() == 22
 
@@ -248,8 +249,8 @@ def test_a_default_import_keeps_common_references(firms, own_side):
 def test_cash_within_the_tolerance_is_equal(firms, own_sides):
     blotters = {SELLER: ["S-1,7,70.00", "S-2,7,70.03"], BUYER: ["B-2,7,70.01", "B-1,7,70.00"]}
     for (party, rows), own_side in zip(blotters.items(), own_sides, strict=True):
-        format = Format(own_side=own_side, cash_tolerance="0.02")
-        report = import_market_sync(firms.file(party, *rows), firms.homes[party], format=format).check()
+        path = firms.file(party, *rows, own_side=own_side)
+        report = import_market_sync(path, firms.homes[party], format=Format(cash_tolerance="0.02")).check()
     assert {each.reference: each.their_reference for each in report.paired} == {"B-1": "S-1", "B-2": "S-2"}
     assert_settled_once(firms, blotters, 14)
 
@@ -274,7 +275,7 @@ def test_either_reload_settles_a_drafted_trade_unless_it_is_being_cancelled(firm
     firms.load(SELLER, *blotters[SELLER], own_side=False).check()
     paired = firms.load(BUYER, *blotters[BUYER]).check().paired
     firms.cluster.ledger().do("cancel", instruction=paired[1].instruction, by=BUYER).check()
-    report = firms.load(party, *blotters[party], own_side=party == BUYER).check()
+    report = firms.load(party, *blotters[party], own_side=party == BUYER)
     assert discrepancies(report) == {f"{party}b": "cancelling"}
     assert firms.cluster.ledger().holdings(BUYER)[BOND] == firms.opening + 1
 
@@ -285,10 +286,10 @@ def test_common_references_count_for_an_operator_with_both_keys(firms, is_one_ru
     files = [firms.file(SELLER, "S-1,7,70,,,C", "S-2,1,10,,,X1"), firms.file(BUYER, "B-1,7,77,,,C", "B-2,1,10,,,X2")]
     for each in [files] if is_one_run else files:
         report = import_market_sync(each, firms.cluster.directory)
-    [problem] = report.problems
-    assert "has booked C with other terms" in problem.cause
-    import_market_sync(firms.file(BUYER, "B-1,7,70,,,C", "B-2,1,10,,,X2"), firms.cluster.directory).check()
-    assert firms.delivered() == 9
+    assert report.check().has_sides
+    corrected = firms.file(BUYER, "B-1,7,70,,,C", "B-2,1,10,,,X2")
+    import_market_sync(corrected, firms.cluster.directory, correct=True).check()
+    assert firms.delivered() == 7
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.pairing import Pairing
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
-from tests.services.importing.imports import TODAY, started
+from tests.services.importing.imports import TODAY, booking_both_sides, started
 from tests.services.venues.files import directory_of
 
 pytestmark = pytest.mark.slow
@@ -53,7 +53,7 @@ def test_affirming_leaves_the_imported_side_of_another_day(firms):
 def test_a_correction_does_not_repeat_the_other_firms_trade(firms):
     firms.homes = dict.fromkeys(firms.homes, firms.cluster.directory)
     firms.load(SELLER, "S,7,70", own_side=False).check()
-    firms.load(BUYER, "B,8,70", own_side=False).check()
+    firms.load(BUYER, "B,8,70", own_side=False, separate=["B"]).check()
     [problem] = firms.load(BUYER, "B,7,70", own_side=False, correct=True).problems
     assert "new reference" in problem.cause
     firms.load(BUYER, "B2,7,70,,B", own_side=False).check()
@@ -156,7 +156,7 @@ def test_blotters_do_not_repeat_a_venues_partly_settled_trade(firms):
         market.allow_partial(account=party, on=True).check()
     market.settle_part(instruction=enter_venue_trade(firms), by=SELLER, asset=BOND, quantity=4).check()
     for party in (SELLER, BUYER):
-        firms.load(party, f"{party},7,70", own_side=False).check()
+        assert discrepancies(firms.load(party, f"{party},7,70", own_side=False)) == {party: "conflicting"}
     assert firms.delivered() == 7
 
 
@@ -248,7 +248,7 @@ def test_a_row_whose_trade_was_reversed_is_not_settled(firms, is_linked_first, r
     firms.load(SELLER, "S,7,70,cancel", own_side=False, reverse=True).check()
     assert firms.sign_tasks(BUYER) == []
     for _ in range(2):
-        report = firms.load(BUYER, row, own_side=own_side).check()
+        report = firms.load(BUYER, row, own_side=own_side)
         assert (discrepancies(report)["B"], report.trades.get("settled", 0)) == ("cancelled", 0)
     assert firms.delivered() == 0
 
@@ -313,23 +313,24 @@ def load_without_party(firms, *rows, **options):
 def load_with_both_keys(firms, party, *rows, **options):
     if not party:
         return load_without_party(firms, *rows, **options)
-    return import_market_sync(firms.file(party, *rows), firms.cluster.directory, **options)
+    with booking_both_sides():
+        return import_market_sync(firms.file(party, *rows), firms.cluster.directory, **options)
 
 
 @pytest.mark.parametrize(("first", "second"), [("", ""), ("", SELLER), ("", BUYER), (BUYER, "")])
 def test_equal_terms_are_refused_if_one_file_names_no_party(firms, first, second):
     assert entered(load_with_both_keys(firms, first, "A1,7,70")) == 1
     assert entered(load_with_both_keys(firms, first, "A1,7,70", "A2,7,70")) == 1
-    assert_refused(load_with_both_keys(firms, second, "B1,7,70", "B2,7,71"), "these terms")
-    assert entered(load_with_both_keys(firms, second, "B1,7,70", "B2,7,71", separate=["B1"])) == 2
-    assert firms.delivered() == 28
+    assert_refused(load_with_both_keys(firms, second, "B1,7,70"), "these terms")
+    assert entered(load_with_both_keys(firms, second, "B1,7,70", "B2,8,91", separate=["B1", "B2"])) == 2
+    assert firms.delivered() == 29
 
 
 def test_a_file_without_a_party_meets_other_files_drafts_and_venues(firms):
     files = [file_without_party(firms, "A,5,50"), firms.file(BUYER, "B,5,50")]
     assert_refused(import_market_sync(files, firms.cluster.directory), "another file")
-    firms.load(SELLER, "S,6,60", own_side=False).check()
-    assert_refused(load_without_party(firms, "C,6,60"), "draft")
+    firms.load(SELLER, "S,6,66", own_side=False).check()
+    assert_refused(load_without_party(firms, "C,6,66"), "draft")
     enter_venue_trade(firms)
     assert_refused(load_without_party(firms, "D,7,70"), "V7")
 
@@ -430,7 +431,8 @@ def test_a_blotter_is_compared_although_the_import_lists_its_parties(firms, seco
     (parties := firms.folder / "parties.csv").write_text(f"name,roles,country\n{SELLER},broker,CN\n{BUYER},broker,CN")
     import_market_sync([parties, file_without_party(firms, "A,7,70")], firms.cluster.directory).check()
     file = firms.file(second, "B,7,70") if second else file_without_party(firms, "B,7,70")
-    report = import_market_sync([parties, file], firms.cluster.directory)
+    with booking_both_sides():
+        report = import_market_sync([parties, file], firms.cluster.directory)
     assert firms.delivered() == 7
     assert_refused(report, "these terms")
 
@@ -448,4 +450,5 @@ def test_the_search_for_retired_trades_goes_on_after_the_days_before_a_firms_reg
             ledger.market.affirm(instruction=sold, account="Late", legs=digest).check()
         for _ in range(3):
             firms.delivered(3)
-        assert_refused(import_market_sync(firms.file("Late", "B,7,0"), cluster.directory), "a retired trade")
+        with booking_both_sides():
+            assert_refused(import_market_sync(firms.file("Late", "B,7,0"), cluster.directory), "a retired trade")

@@ -8,7 +8,7 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.services.importing import Format, import_market_sync, read_rows
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
-from tests.services.importing.imports import TODAY, started
+from tests.services.importing.imports import TODAY, booking_both_sides, started
 
 VENUE = "VENUE-A"
 
@@ -67,7 +67,7 @@ def test_a_column_states_each_rows_place(market, header):
     path = market.blotter("a,1,XSHG", f"b,1,{VENUE}", "c,4,XOFF", "d,4,XETR", "e,2,", header=header)
     assert next(read_rows(path))[1]["place_of_trade"] == "XSHG"
     format = Format(own_side=True, values={"place_of_trade": {"XSHG": VENUE}})
-    report = market.run(path, format=format).check()
+    report = market.run(path, format=format)
     assert [(each.reference, each.their_reference) for each in report.paired] == [("a", "V0")]
     assert discrepancies(report) == {"d": "conflicting"}
     assert "the rows with XETR have no place of trade" in report.warnings[0]
@@ -83,17 +83,17 @@ def test_a_column_states_each_rows_place(market, header):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("own_side", [False, True])
-def test_the_option_answers_a_doubt(market, p2pledger, own_side):
+def test_the_option_answers_a_doubt(market, p2pledger):
     market.report(1, 4)
-    path, format = market.blotter("a,1,", "b,4,OTC"), Format(own_side=own_side)
+    path, format = market.blotter("a,1,", "b,4,OTC"), Format()
     assert discrepancies(market.run(path, format=format)) == {"a": "conflicting"}
     [problem] = market.run(path, format=replace(format, defaults={"place_of_trade": VENUE})).problems
     assert (problem.column, "give --correct" in problem.cause) == ("place_of_trade", True)
-    words = "import", path, *["--own-side"] * own_side, "-d", market.homes[SELLER], "--correct", "--place-of-trade"
+    words = "import", path, "-d", market.homes[SELLER], "--correct", "--place-of-trade"
     refused = p2pledger(*words, "VENUE-X")
     assert (refused.code, f"Known: {VENUE}, OTC" in refused.data) == (2, True)
-    assert p2pledger(*words, VENUE).code == 0
+    done = p2pledger(*words, VENUE, "--json")
+    assert (done.code, [each["kind"] for each in done.values["discrepancies"]]) == (1, ["missing"])
     assert market.places("a") == [(VENUE, "matched")]
     assert market.delivered() == 5
 
@@ -110,8 +110,9 @@ def test_a_row_in_doubt_can_be_cancelled_or_declared_separate(market):
 
 @pytest.mark.slow
 def test_only_an_explicit_venue_turns_a_row_of_both_sides_into_a_side(market):
-    assert len(market.run(market.blotter(f"a,1,{VENUE}", "b,2", header="MIC"), format=Format()).check().drafts) == 2
-    assert not market.run(market.blotter(f"c,4,{VENUE}"), format=Format()).check().drafts
+    with booking_both_sides():
+        assert len(market.run(market.blotter(f"a,1,{VENUE}", "b,2", header="MIC"), format=Format()).check().drafts) == 2
+        assert not market.run(market.blotter(f"c,4,{VENUE}"), format=Format()).check().drafts
     assert market.places("c") == [(VENUE, "awaits_report")]
 
 

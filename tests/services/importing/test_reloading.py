@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from p2pledger import sync
+from p2pledger import P2PLedgerError, sync
 from p2pledger.services.importing import Format, import_market_sync
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
@@ -30,7 +30,28 @@ def test_changed_rejected_and_missing_trades_are_listed(firms, p2pledger):
     listed = [(x["kind"], x["reference"], x["row"]) for x in p2pledger(*words, "--json").values["discrepancies"]]
     assert listed == [("changed", "B-1", 2), ("rejected", "B-2", 3), ("cancelled", "B-3", 4), ("missing", "B-4", 0)]
     done = p2pledger(*words)
-    assert (done.code, "settled with the quantity 7" in done.data, "NOT RECONCILED" in done.data) == (0, True, True)
+    assert (done.code, "settled with the quantity 7" in done.data, "NOT RECONCILED" in done.data) == (1, True, True)
+    assert p2pledger(*words, "--dry-run").code == 1
+    report = firms.load(BUYER, *rows)
+    assert (report.ok, report.is_complete) == (False, False)
+    with pytest.raises(P2PLedgerError, match=r"trade B-1 \(changed\)"):
+        report.check()
+
+
+@pytest.mark.slow
+def test_a_reversed_trade_needs_no_row(firms):
+    firms.load(SELLER, "A,1,10", "B,2,20", own_side=False).check()
+    assert (firms.sign_tasks(BUYER), firms.delivered()) == ([], 3)
+    firms.load(SELLER, "B,2,20,cancel", own_side=False, reverse=True).check()
+    assert (firms.sign_tasks(BUYER), firms.delivered(1)) == ([], 1)
+    assert firms.load(SELLER, "A,1,10", own_side=False).discrepancies == ()
+
+
+def test_a_file_of_corrections_and_new_rows_misses_nothing(firms):
+    firms.load(SELLER, "A,1,10", "B,2,20", "C,4,40").check()
+    for _ in range(2):
+        assert firms.load(SELLER, "A,1,11,amend", "B,2,20,cancel").ok
+    assert firms.load(SELLER, "A,1,12,amend", "D,8,80").ok
 
 
 @pytest.mark.slow

@@ -1,0 +1,79 @@
+"""Two firms' files that disagree about a trade never make two trades of it."""
+
+import pytest
+
+from p2pledger.services.importing import Format, import_market_sync
+from tests.services.importing.firms import BUYER, SELLER, Firms, entered
+from tests.services.importing.imports import started
+
+NEAR_ROWS = "B,7,70.01", "B,8,70", "B,8,80"
+
+
+@pytest.fixture
+def firms(tmp_path):
+    with started(tmp_path) as cluster:
+        yield Firms(cluster, tmp_path)
+
+
+def load_as_operator(firms, party, *rows, own_side=True, **options):
+    return import_market_sync(firms.file(party, *rows, own_side=own_side), firms.cluster.directory, **options)
+
+
+def assert_refused(report, cause):
+    [problem] = report.problems
+    assert (report.is_valid, cause in problem.cause, "--separate" in problem.cause) == (False, True, True), problem
+
+
+def test_blotters_a_cent_apart_are_a_break_until_one_is_corrected(firms):
+    for party, row in ((SELLER, "S,7,70.00"), (BUYER, "B,7,70.01")):
+        assert load_as_operator(firms, party, row).check().has_sides
+    assert len(firms.cluster.ledger().trade_breaks(BUYER)) == 1
+    load_as_operator(firms, BUYER, "B,7,70.00", correct=True).check()
+    assert firms.delivered() == 7
+
+
+def test_a_file_without_a_party_is_refused_beside_a_near_trade(firms):
+    load_as_operator(firms, SELLER, "S,7,70", own_side=False).check()
+    for row in NEAR_ROWS:
+        assert_refused(load_as_operator(firms, BUYER, row, own_side=False), "trade S differs in only one term")
+    assert entered(load_as_operator(firms, BUYER, "C,9,50", own_side=False)) == 1
+    assert entered(load_as_operator(firms, BUYER, "B,7,71", own_side=False, separate=["B"])) == 1
+    assert firms.delivered() == 7 + 9 + 7
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("own_side", [False, True])
+def test_two_files_of_one_run_are_compared(firms, own_side):
+    files = firms.file(SELLER, "S,7,70", own_side=own_side), firms.file(BUYER, "B,7,70.01", own_side=False)
+    report = import_market_sync(files, firms.cluster.directory)
+    assert "of another file differs in only one term" in report.problems[0].cause
+    assert firms.delivered() == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stated", ["side", "draft", "signed draft"])
+def test_a_row_of_both_sides_is_refused_beside_the_counterpartys_similar_trade(firms, stated):
+    firms.load(SELLER, "S,7,70", own_side=stated == "side").check()
+    if stated == "signed draft":
+        assert firms.sign_tasks(BUYER) == []
+    for row in (*NEAR_ROWS, "B,9,50"):
+        assert_refused(firms.load(BUYER, row, own_side=False), "may be this trade")
+    assert entered(firms.load(BUYER, "B,7,70", own_side=False)) == 1
+    assert firms.delivered() == 7
+
+
+@pytest.mark.slow
+def test_blotters_without_references_are_compared(firms):
+    format = Format(references="content")
+    files = firms.file(SELLER, ",7,70"), firms.file(BUYER, ",7,70.01")
+    assert import_market_sync(files, firms.cluster.directory, format=format).problem_count == 2
+    import_market_sync(files[0], firms.cluster.directory, format=format).check()
+    assert_refused(import_market_sync(files[1], firms.cluster.directory, format=format), "may be this trade")
+    assert firms.delivered() == 7
+
+
+@pytest.mark.slow
+def test_a_blotter_and_a_file_of_both_sides_enter_once_in_one_run(firms):
+    files = firms.file(SELLER, "S,7,70"), firms.file(BUYER, "M,1,500", own_side=False)
+    assert [entered(import_market_sync(files, firms.cluster.directory)) for _ in range(2)] == [2, 0]
+    assert firms.delivered() == 1
