@@ -46,10 +46,10 @@ def clerks(cluster, tmp_path, p2pledger):
 
 def importing(folder, quantities):
     day = time.strftime("%F", time.gmtime())
-    rows = [f"X-{n},{day},{day},Sell,broker-2,{BOND},{x},{x * 100},{CASH}\n" for n, x in enumerate(quantities)]
-    header = "Trade ID,Trade Date,Settle Date,B/S,Counterparty,ISIN,Qty,Net Amount,Ccy\n"
+    rows = [f"X-{n},{day},{day},broker-1,broker-2,{BOND},{x},{x * 100},{CASH}\n" for n, x in enumerate(quantities)]
+    header = "Trade ID,Trade Date,Settle Date,Seller,Buyer,ISIN,Qty,Net Amount,Ccy\n"
     (folder / "trades.csv").write_text("".join([header, *rows]))
-    return "import", folder / "trades.csv", "--party", "broker-1"
+    return "import", folder / "trades.csv"
 
 
 @pytest.mark.slow
@@ -211,16 +211,16 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     (ann, ben), ledger = clerks, cluster.ledger()
     firms = Firms(cluster, tmp_path)
 
-    def load(*rows, options=("--own-side",), code=0):
-        return ann("import", firms.file(SELLER, *rows), *options, code=code)
+    def load(*rows, options=(), code=0, own_side=True):
+        return ann("import", firms.file(SELLER, *rows, own_side=own_side), *options, code=code)
 
     def approve():
         waiting = ledger.approvals(SELLER)
         return sum(ben("account", "approval", "approve", each.id.hex())["executed_count"] for each in waiting)
 
-    morning, correcting = ("A,1,10", "B,2,31", "C,4,80", "D,8,200"), ("--own-side", "--correct")
+    morning, correcting = ("A,1,10", "B,2,31", "C,4,80", "D,8,200"), ("--correct",)
     load("A,1,11", *morning[1:], "E,16,500")
-    assert "Give --own-side" in load(*morning, options=(), code=2)["problems"][0]["cause"]
+    assert "Give --party" in load(*morning, own_side=False, code=2)["problems"][0]["cause"]
     load(*morning, "E,16,500,cancel")
     assert not ann("party", "tasks", BUYER)["lines"]
     assert approve() == 4
@@ -235,7 +235,7 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     assert prices == ["15.00", "15.50"]
     late = "C,4,80,cancel", "F,32,1100,,D"
     assert load(*late)["tables"]["trades"]["waiting"] == 1
-    load(*morning)  # A repeat leaves the queued corrections alone.
+    load(*morning, code=1)  # A repeat leaves the queued corrections alone.
     assert approve() == 3
     for count in (1, 0):
         load(*late)

@@ -6,7 +6,6 @@ import re
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -182,12 +181,18 @@ def test_each_agreed_trade_of_two_blotters_settles_once(tmp_path, monkeypatch):
     today = datetime.now(UTC).date()
     kinds = [(firm, term) for firm in ("Alder", "Birch") for term in ("price", "quantity")]
     wrong = {number: kinds[at % 4] for at, number in enumerate(range(10, TRADES, sized(10, full=25)))}
-    write("Birch.toml", "own_side = true", BIRCH_MAPPING)
+    write("Birch.toml", BIRCH_MAPPING)
+
+    def load_file(home, firm, *options):
+        done = market.tried(home, "import", f"{firm}.csv", "--party", firm, *options, "--json")
+        report = done.values
+        assert (done.code, report["problems"], report["breaks"]) == (bool(report["discrepancies"]), [], []), done
+        return report
 
     def load(*options):
         """Load both files, and return the number of steps that Ben approved and of rows that Birch entered."""
-        alder = market.at("ann", "import", "Alder.csv", "--party", "Alder", "--own-side", *options)
-        birch = market.at("Birch", "import", "Birch.csv", "--party", "Birch", "--mapping", "Birch.toml", *options)
+        alder = load_file("ann", "Alder", *options)
+        birch = load_file("Birch", "Birch", "--mapping", "Birch.toml", *options)
         assert len(alder["approvals"]) <= 1
         requests = [market.at("ben", "account", "approval", "approve", each) for each in alder["approvals"]]
         return sum(each["executed_count"] for each in requests), birch["tables"]["trades"]["new"]
@@ -214,50 +219,8 @@ def test_each_agreed_trade_of_two_blotters_settles_once(tmp_path, monkeypatch):
         assert load() == (0, 0)
         write_blotters(today, wrong=disputed)
         assert assert_statements_follow_files(market, today, is_covered=True) == TRADES - 5
-        report = market.at("ann", "import", "Alder.csv", "--party", "Alder", "--own-side")
+        report = load_file("ann", "Alder")
         assert report["trades"] == {"settled": TRADES - 5, "pending": 3, "cancelled": 1}
         assert [(x["kind"], x["reference"]) for x in report["discrepancies"]] == [("cancelled", "A-5")]
         market.stop("CSD")
     assert_keys_are_private(tmp_path, ("CSD", "Alder", "Birch", "ann", "ben"))
-
-
-@pytest.mark.full_size
-@pytest.mark.parametrize("forgetful", ["Alder", "Birch", "Alder and Birch"])
-def test_forgetting_own_side_doubles_nothing(tmp_path, monkeypatch, forgetful):
-    monkeypatch.chdir(tmp_path)
-    today = datetime.now(UTC).date()
-    for firm, settings in (("Alder", ""), ("Birch", BIRCH_MAPPING)):
-        write(f"{firm}.toml", "own_side = true" * (firm not in forgetful), 'defaults.calendar = "CSD"', settings)
-
-    def load_until_quiet(*options):
-        """A firm has at most 256 open drafts, so the files may take several rounds."""
-        before = None
-        for _ in range(10):
-            reports = []
-            for firm, home in HOMES.items():
-                words = f"{firm}.csv", "--party", firm, "--mapping", f"{firm}.toml"
-                reports.append(market.at(home, "import", *words, *options))
-                for request in reports[-1]["approvals"]:
-                    market.tried("ben", "account", "approval", "approve", request)
-            counts = [each["tables"]["trades"] for each in reports]
-            if counts == before:
-                return reports
-            before = counts
-        pytest.fail(f"the imports still change: {counts}")
-
-    with market_in(tmp_path) as market:
-        open_market(market)
-        market.at("CSD", "tx", "transfer", "CSD", "Alder", f"{SCARCE}@CSD", 500)
-        write_blotters(today, wrong={10: ("Alder", "price"), 11: ("Birch", "quantity")})
-        load_until_quiet()
-        write_blotters(today, wrong={})
-        for firm, report in zip(HOMES, load_until_quiet("--correct"), strict=True):
-            assert (report["trades"]["settled"], report["discrepancies"]) == (TRADES - 3, [])
-            assert len(report["drafts"]) == (firm in forgetful)  # The trade that only this firm knows.
-        assert len(market.at("Birch", "draft", "list", "Birch")["drafts"]) == sum(x in forgetful for x in HOMES)
-        for firm, unknown in (("Alder", "A-7"), ("Birch", "6")):
-            for account in (firm, CUSTOMERS[firm]):
-                trades = [terms for reference, terms in read_blotter(firm, account).items() if reference != unknown]
-                expected = closing_balances(trades, 500 * (account == "Alder"))
-                wait_until(partial(read_statement, market, firm, account, today), lambda x, y=expected: x[1] == y)
-        market.stop("CSD")

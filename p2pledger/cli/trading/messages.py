@@ -123,13 +123,16 @@ def take(
     """Enter instructions (sese.023) and cancellations (sese.020).
 
     A file may hold many messages. A message is entered only once, however often it arrives. Rejected messages go to the
-    exceptions queue, with exit code 1.
+    exceptions queue, with exit code 1. Messages are unsigned, so a directory with several keys needs --as.
 
     \b
     Example: p2pledger message in sell.xml --as broker-1
     """
+    from p2pledger.client.access.remote import load_consortium
     from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, split
+    from p2pledger.services.iso20022.entering import identify_sender
 
+    identify_sender(member, load_consortium(directory).member_keys)  # Before anything is stored.
     files = []
     for path in paths:
         if str(path) != "-" and not path.exists():
@@ -169,7 +172,7 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
                 own = await remote.keypairs(client, [box.member])
                 keys = {name: key for name, key in keys.items() if key in own}
             await box.refresh_definitions(client)
-            gateway = await Gateway.open(client, box.inbox, settings, keys)
+            gateway = await Gateway.open(client, box.inbox, settings, keys, box.member)
             await gateway.process_all(numbers, report)
 
     try:

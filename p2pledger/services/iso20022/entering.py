@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -79,7 +79,7 @@ from p2pledger.services.iso20022.incoming import (
 from p2pledger.services.iso20022.settings import Settings, normalised
 from p2pledger.services.iso20022.turns import Transact, run_in_turns
 
-__all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
+__all__ = ["Gateway", "Processed", "find_instruction", "identify_sender", "instruction_id", "parts_of"]
 
 _MAX_TOGETHER: Final = 64
 """The most messages in one submission, whose order a node keeps."""
@@ -99,6 +99,17 @@ _CODES: Final[Mapping[int, str]] = {
 def instruction_id(account: bytes, tx_id: str) -> bytes:
     """Return the identifier of the instruction that an account's message with this TxId becomes."""
     return object_id(Instruct.code, account, message_salt(tx_id))
+
+
+def identify_sender(named: str, keys: Collection[str]) -> str:
+    """Return whose messages these are: the ``named`` member's, or else those of the owner of the only key.
+
+    Messages are unsigned, so their contents cannot choose the key. Raises InvalidInput ``usage`` if there are several.
+    """
+    if not named and len(keys) > 1:
+        why = "messages are unsigned, and this directory has several keys that could sign them"
+        raise InvalidInput("nothing says whose messages these are", why=why, hint="Give --as NAME", code="usage")
+    return named or next(iter(keys), "")
 
 
 async def find_instruction(client: Queries, identifier: bytes) -> InstructionStatement | None:
@@ -136,7 +147,8 @@ class Processed:
 class Gateway:
     """Enters messages on the ledger. Create it with ``open``.
 
-    ``keys`` has the members' keys by name. ``calendars`` has the registers, calendars and successors.
+    ``keys`` has the members' keys by name. A message without a sender counts as ``member``'s, or as that of the only
+    key's owner. ``calendars`` has the registers, calendars and successors.
     """
 
     client: Client
@@ -146,6 +158,7 @@ class Gateway:
     names: Names
     calendars: TableReader
     rules_version: int
+    member: str = field(default="", kw_only=True)
     parties: PartyCache | None = field(default=None, kw_only=True, repr=False, compare=False)
     """The cache behind ``names``, which grows with each message. None if ``names`` has all parties."""
     _leis: dict[str, list[bytes]] = field(default_factory=dict, init=False, repr=False, compare=False)
@@ -154,7 +167,9 @@ class Gateway:
     """The venues of each security whose messages had a place of trade."""
 
     @classmethod
-    async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
+    async def open(
+        cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair], member: str = ""
+    ) -> Gateway:
         """Create a gateway with the ledger's present assets and calendars. Parties are read when first named."""
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
         standing = await read_standing(client)
@@ -165,7 +180,8 @@ class Gateway:
         names = client._with_claims(names)
         tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
         settings = await settings.with_ledger_face_values(client)
-        return cls(client, inbox, settings, keys, names, TableReader(tables), standing.in_force, parties=parties)
+        calendars = TableReader(tables)
+        return cls(client, inbox, settings, keys, names, calendars, standing.in_force, member=member, parties=parties)
 
     async def process(self, number: int) -> Processed:
         """Enter a message of the inbox, or record why it failed.
@@ -351,9 +367,10 @@ class Gateway:
         return any(entered_request(self.inbox.body(each.number)) == request for each in entered)
 
     async def _signers(self, operations: Sequence[Operation], sender: str) -> tuple[bytes, list[Keypair]]:
+        sender = identify_sender(sender or self.member, self.keys)
         account = self.names.find_account(sender) if sender else None
         own = await policy_keys(self.client, account) if account else ()
-        keys = [key for name, key in self.keys.items() if sender in ("", name) or key.public_key in own]
+        keys = [key for name, key in self.keys.items() if sender == name or key.public_key in own]
         try:
             return await find_payer_and_keys(self.client, operations, keys, self.names)
         except (InvalidInput, RequestFailed) as error:

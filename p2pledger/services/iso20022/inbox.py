@@ -52,7 +52,7 @@ _SCHEMA: Final = StoreSchema(_FORMAT, _TABLES, is_shared=True)
 class Message:
     """A message in the inbox. ``status`` is open, entered, dismissed, or replaced by a corrected one.
 
-    ``source`` is its file. ``sender`` is the only member whose key may sign for it; if empty, any local key may.
+    ``source`` is its file. ``sender`` is the only member whose key may sign for it; it is empty if none was named.
     ``account`` is the sender's, else the one that it instructs for, if known. ``code`` is an ISO 20022 rejection
     reason; an open message without one has not been validated yet. ``note`` says why it was dismissed. A cancellation
     request has no ``tx_id``, and its ``instruction`` is the one that it cancels.

@@ -182,7 +182,7 @@ async def test_services_read_only_their_own_parties(tmp_path, views, p2pledger):
         for number, spelling in enumerate([fund, fund.upper().replace(" ", ""), lei]):
             text = message.replace("SELL-1", f"SELL-{number}").replace("broker-2", spelling)
             (path := tmp_path / "message.xml").write_text(text)
-            [line] = (await run("message", "in", path, "--json")).values["lines"]
+            [line] = (await run("message", "in", path, "--as", "broker-1", "--json")).values["lines"]
             entered = await ledger.client.instruction(bytes.fromhex(line["instruction"]))
             assert entered.statement.line.counterparty == account
 

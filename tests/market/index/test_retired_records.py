@@ -62,7 +62,7 @@ def market() -> Iterator[Retired]:
             ledger.market.instruct(by=by, counterparty=other, reference="T-1", **terms).check()
         for delivers in (True, False):
             (path := cluster.directory / f"{delivers}.xml").write_bytes(example(day, delivers=delivers))
-            assert plain.run("message", "in", path).code == 0
+            assert plain.run("message", "in", path, "--as", f"broker-{2 - delivers}").code == 0
         ledger.market.settle(by="broker-1", instruction="T-1").check()
         until = f"{plain.day(1)}T00:00Z"
         ledger.market.open_escrow(
@@ -273,7 +273,7 @@ def test_http_finds_and_proves_it(market: Retired) -> None:
 @pytest.mark.slow
 def test_a_message_that_has_retired_is_a_duplicate(market: Retired) -> None:
     for more in ((), ("--node", market.cluster.nodes[1])):
-        [line] = market.lines("message", "in", market.directory / "True.xml", *more)
+        [line] = market.lines("message", "in", market.directory / "True.xml", "--as", "broker-1", *more)
         assert line["outcome"] == "duplicate"
     assert "SELL-1" in market.run("message", "out", "status", "SELL-1").data
 

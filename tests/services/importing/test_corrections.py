@@ -71,7 +71,7 @@ def test_pending_trades_are_cancelled_and_rebooked(desk: Desk, monkeypatch, scan
         trade("4A", quantity=4, days=2) + ";;4",
         trade("5", days=2) + ";cancelled",
     ]
-    assert [each[:2] for each in steps(run(desk, *second))] == [
+    assert [each[:2] for each in steps(run(desk, *second, separate=["4A"]))] == [
         ("2", "cancel"),
         ("3", "cancel rebook"),
         ("4", "cancel"),

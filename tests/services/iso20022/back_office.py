@@ -1,5 +1,6 @@
 """A back office that exchanges ISO 20022 messages with a cluster."""
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
@@ -34,7 +35,7 @@ class Office(Market):
         return path
 
     def send(self, path: Path, *options: str) -> dict[str, Any]:
-        done = self.run("message", "in", path, *options, "--json")
+        done = self.run("message", "in", path, *(options or ("--as", sender_of(path))), "--json")
         assert "lines" in done.values, done.talk
         [line] = done.values["lines"]
         assert done.code == (line["outcome"] == "queued")
@@ -69,6 +70,13 @@ class Office(Market):
             yield
         finally:
             path.unlink()
+
+
+def sender_of(path: Path) -> str:
+    """Return the broker whose account a message names, or else the example's sender."""
+    text = path.read_text(encoding="utf-8", errors="replace")
+    named = re.search(r"<SfkpgAcct>\s*<Id>(broker-\d)<", text)
+    return named[1] if named else "broker-2" if ">RECE<" in text else "broker-1"
 
 
 def code(status: Any) -> str:

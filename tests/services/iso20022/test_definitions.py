@@ -85,7 +85,7 @@ def test_a_vote_rejects_nothing_that_has_entered(tmp_path, monkeypatch):
         office = Office(tmp_path, at_noon(cluster))
         with monkeypatch.context() as patch:
             patch.setattr(Client, "execute_intents", lose_outcome)
-            assert office.run("message", "in", office.file("LOST")).code
+            assert office.run("message", "in", office.file("LOST"), "--as", "broker-1").code
         for name in ("RESENT", "CANCELLED"):
             office.enter(name)
         assert office.cancel("CANCELLED-S", "broker-1")["outcome"] == "entered"
@@ -131,6 +131,7 @@ def test_a_malformed_bylaw_of_older_rules_is_reported(tmp_path):
         change = f'[[change]]\ndo = "set_bylaw"\nname = "{ISO20022_BYLAW}"\ntext = "{text}"'
         vote(office, cluster.nodes[0], f'title = "Typo"\n{change}', 1)
         command = [sys.executable, "-m", "p2pledger", "message", "in", office.file("T1"), "-d", tmp_path]
+        command += "--as", "broker-1"
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "not VERSION=SHA256, so only these apply: sese.020.001.08" in done.stderr
     assert "sese.023.001.11 is not among" in done.stdout

@@ -79,7 +79,7 @@ def test_elements_without_effect_are_named(office: Office) -> None:
     own = "<DlvrgSttlmPties><Pty1><Id><AnyBIC>DEUTDEFF</AnyBIC></Id></Pty1></DlvrgSttlmPties>"
     price = "<DealPric><Tp><ValTp>PARV</ValTp></Tp><Val><Rate>100.25</Rate></Val></DealPric>"
     path = office.file("NAMED", "</SttlmDt>", f"</SttlmDt>{price}", "<RcvgSttlmPties>", f"{own}<RcvgSttlmPties>")
-    done = office.run("message", "in", path)
+    done = office.run("message", "in", path, "--as", "broker-1")
     assert (done.code, done.talk.splitlines()[0]) == (
         0,
         "stored without effect: DlvrgSttlmPties/Pty1, TradDtls/DealPric",

@@ -58,6 +58,7 @@ def test_two_messages_match_settle_and_are_confirmed(office: Office, cluster: Cl
 @pytest.mark.slow
 def test_a_message_enters_once_even_in_a_race_or_without_the_inbox(office: Office) -> None:
     command = [sys.executable, "-m", "p2pledger", "message", "in", office.file("T2"), "-d", office.directory]
+    command += "--as", "broker-1"
     racing = [subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for _ in range(2)]
     assert sorted(each.communicate()[0].split()[1] for each in racing) == ["duplicate,", "entered"]
     assert office.send(office.file("T2", "\n", "\r\n"))["outcome"] == "duplicate"
@@ -95,7 +96,7 @@ def test_what_does_not_fit_is_queued(office: Office, old: str, new: str, wanted:
 
 
 def test_the_public_samples_break_their_own_schema(office: Office, shared_data) -> None:
-    told = office.run("message", "in", shared_data / "iso20022", "--json").values["lines"]
+    told = office.run("message", "in", shared_data / "iso20022", "--as", "broker-1", "--json").values["lines"]
     assert [line["outcome"] for line in told] == ["queued"] * 3
     assert (told[1]["tx_id"], "TradDtls is missing" in told[1]["reason"]) == ("DVP-FIXTURE-1", True)
 
@@ -119,6 +120,19 @@ def test_exceptions_are_retried_replaced_and_dismissed(office: Office) -> None:
     statuses = dict(office.lines("message", "queue", "--all", of="number status"))
     assert [statuses[each] for each in (retried, replaced, dismissed)] == ["entered", "replaced", "dismissed"]
     assert office.run("message", "show", dismissed).data == office.file("T5", "CNY", "USD").read_text()
+
+
+def test_no_local_key_signs_a_message_without_a_sender(office: Office, cluster: Cluster) -> None:
+    path = office.file("NOBODY")
+    done = office.run("message", "in", path)
+    assert (done.code, "--as NAME" in done.talk) == (2, True)
+    with closing(inbox.Inbox(office.directory, cluster.ledger().client.genesis.network_id)) as box:
+        assert not box.named("NOBODY-S")
+        number = box.receive(path.read_bytes(), "stored.xml").number
+    done = office.run("message", "retry", number)
+    assert (done.code, "--as NAME" in done.talk) == (2, True)
+    assert "NOBODY" not in office.run("instruction", "list").data
+    assert office.run("message", "dismiss", number).code == 0
 
 
 def test_a_sender_cannot_instruct_for_another_not_even_by_a_retry(office: Office) -> None:
@@ -208,7 +222,7 @@ def test_messages_share_a_signature_and_keep_their_order(office: Office, cluster
     paths = [office.file(x, *edits.get(x, ())).rename(tmp_path / f"{at}.xml") for at, x in enumerate(names)]
     client = cluster.ledger().client
     before = client.final_height()
-    lines = office.run("message", "in", *paths, "--json").values["lines"]
+    lines = office.run("message", "in", *paths, "--as", "broker-1", "--json").values["lines"]
     assert [line["outcome"] for line in lines] == ["entered", "queued", "entered", "duplicate", "entered"]
     sent = [
         SignedTransaction.decode(data)
@@ -228,7 +242,7 @@ def test_a_bulk_file_enters_each_version_once_and_no_copy(office: Office) -> Non
     path = office.directory / "bulk.xml"
     path.write_text(f"<Xchg>{''.join(f'<Pyld>{each}</Pyld>' for each in payloads)}</Xchg>")
     for new in ("entered", "duplicate"):
-        lines = office.run("message", "in", path, "--json").values["lines"]
+        lines = office.run("message", "in", path, "--as", "broker-1", "--json").values["lines"]
         assert [line["outcome"] for line in lines] == [new, new, "queued", "queued", new]
     assert (lines[2]["source"], "CpyDplct COPY" in lines[2]["reason"]) == ("bulk.xml#3", True)
     assert "V12" not in office.run("instruction", "list").data
