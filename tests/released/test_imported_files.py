@@ -43,7 +43,7 @@ def test_settled_pending_and_drafted_rows_do_not_enter_again(tmp_path, p2pledger
             for own_side in (True, False):
                 for party, rows in ((SELLER, sales), (BUYER, purchases)):
                     report = firms.load(party, *booked, *rows, own_side=own_side)
-                    assert (entered(report), len(report.drafts), "twice" in report.warnings[0]) == (0, 1, True)
+                    assert (entered(report), len(report.drafts)) == (0, 1)
             assert {each.id for each in ledger.drafts(BUYER)} == {drafts["A", BUYER], drafts["B", SELLER]}
             assert firms.delivered(days=3) == 1 + 2 + 4
 

@@ -33,7 +33,7 @@ from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.bookings import DealTerms, PairBooking
-from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, without_stamp
 from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
@@ -559,7 +559,11 @@ class Pairing:
             for account in draft.missing:
                 await self._market.read_policy(account)
             signer = next((each for each in draft.missing if self._market.keys_of(each)), None)
-            if signer is None or len(draft.missing) > 1 or tuple(map(type, operations)) != (Instruct, Affirm):
+            if (
+                signer is None
+                or len(draft.missing) > 1
+                or tuple(map(type, without_stamp(operations))) != (Instruct, Affirm)
+            ):
                 return self.refuse(row, trade, f"draft {draft.id.hex()[:16]} has these terms. Sign or decline it")
             declining = _Link(row, side, (DeclineDraft(draft.id, signer, ENTERED_AS_SIDE),))
             if _books_only(operations, side._replace(amount=booking.cash or side.amount)):
@@ -720,7 +724,7 @@ def _pages(jobs: list[Job]) -> Iterator[list[Job]]:
 
 def _books_only(operations: tuple[Operation, ...], side: Trade) -> bool:
     """Return whether a draft enters exactly a row's trade, in the row's own account. The other firm chooses its own."""
-    instruct, affirm = operations
+    instruct, affirm = without_stamp(operations)
     assert isinstance(instruct, Instruct)
     assert isinstance(affirm, Affirm)
     other = instruct.counterparty if instruct.by == side.own else instruct.by

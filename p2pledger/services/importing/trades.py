@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final
 
 import trio
@@ -539,7 +539,9 @@ class Trades:
     @property
     def repeats_rows(self) -> bool:
         """Whether the files are loaded again. A file of new rows and corrections need not have the whole day."""
-        return any(not Trade._make(row.data).action for row in self._staging.rows("trades", State.PRESENT))
+        rows = partial(self._staging.rows, "trades", State.PRESENT)
+        corrections = set() if self._are_plain else {(x.source, x.line) for x in rows() if Trade._make(x.data).action}
+        return any((row.source, row.line) not in corrections for row in rows())
 
     @property
     def has_sides(self) -> bool:
