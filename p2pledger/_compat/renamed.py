@@ -1161,10 +1161,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "restorer_of": "trusted_decoder_of",
     },
     "p2pledger.primitives.text.amounts": {
-        "IN_SMALLEST_UNITS": "SMALLEST_UNITS_NOTE",
         "smallest_units": "parse_smallest_units",
         "units_of": "parse_amount",
-        "units_or_amount": "parse_units_or_amount",
     },
     "p2pledger.primitives.text.display": {"plain_of": "to_json_value", "visible": "escape_invisible"},
     "p2pledger.primitives.text.saved_tables": {

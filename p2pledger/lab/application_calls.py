@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from p2pledger.primitives.applications.code import ApplicationCode
 from p2pledger.primitives.applications.interface import Call
-from p2pledger.primitives.applications.parameters import check_arguments, check_payments
+from p2pledger.primitives.applications.parameters import check_arguments, parse_payments
 from p2pledger.primitives.applications.values import Account, encode_value
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication, CallPayment
@@ -50,7 +50,8 @@ def _encode_call(code: ApplicationCode, call: object) -> DrawnCall:
     if method is None or method.line.kind != "transaction":
         raise ValueError(f"there is no transaction {call.method!r}")
     arguments = check_arguments(method.line.parameters, call.arguments, _account_of_name)
-    payments = [CallPayment(asset_id(asset), units) for asset, units in check_payments(call.pay).items()]
+    decimals = dict.fromkeys(map(asset_id, call.pay or ()), 0)  # The tools define a workload's assets without any.
+    payments = [CallPayment(asset_id(asset), units) for asset, units in parse_payments(call.pay, decimals).items()]
     return DrawnCall(call.method, encode_value(arguments) if arguments else b"", tuple(payments))
 
 

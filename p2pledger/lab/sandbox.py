@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
+from decimal import Decimal
 from itertools import count
 from typing import Any, Final, Self
 
@@ -38,6 +39,7 @@ from p2pledger.market.features.applications.invariants import broken_invariants
 from p2pledger.market.features.applications.running import FAULT_ITEM
 from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.rule import BlockContext
@@ -48,6 +50,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.conversions import convert_integer, convert_text
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -55,9 +58,11 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import UpgradeApplication
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id
+from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 from p2pledger.primitives.notation.operations import parse_operation
-from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.amendments import encode_terms, with_guard
 
 _ISSUER: Final = "issuer"
 _START_MS: Final = 1_772_409_600_000
@@ -137,9 +142,18 @@ class Sandbox(Chain):
 
     def operation(self, name: str, /, **fields: FieldInput) -> Operation:
         """Return any operation by its name and fields. Records take their whole identifiers. Raises InvalidInput."""
-        names = Names(self._accounts, {asset: row.decimals for asset, row in queries.assets(self.state)})
+        names = Names(self._accounts, self._decimals())
         plain = {field: normalise_value(field, value) for field, value in fields.items() if value is not None}
-        return parse_operation(name, plain, names, self._salt())
+        kind, salt = operation_kind(name), self._salt()
+        if not kind.amends:
+            return parse_operation(name, plain, names, salt)
+        key = parse_key(kind, plain, names)
+        present = encode_terms(kind, () if key is None else PRESENT_TERMS[kind](Books(self.state), *key))
+        amendment = parse_amendment(kind, plain, names, salt, present, 0)
+        return with_guard(amendment, present) if Gate.GUARDED_AMENDMENTS.applies(self.genesis.rules) else amendment
+
+    def _decimals(self) -> dict[bytes, int]:
+        return {asset: row.decimals for asset, row in queries.assets(self.state)}
 
     def record_id(self, operation: Operation) -> str:
         """Return the hexadecimal identifier of the record that an operation creates, or "" if it creates none."""
@@ -194,7 +208,13 @@ class Sandbox(Chain):
             self.execute(self.build(time_ms=end_ms))
 
     def call(
-        self, method: str, /, *, by: str | Keypair, pay: Mapping[str, int] | None = None, **arguments: object
+        self,
+        method: str,
+        /,
+        *,
+        by: str | Keypair,
+        pay: Mapping[str, str | int | Decimal] | None = None,
+        **arguments: object,
     ) -> CallResult:
         """Execute a call of the application in a block of its own. It returns and raises as ``Ledger.call`` does.
 
@@ -214,13 +234,20 @@ class Sandbox(Chain):
         return CallResult(decode_result(self._view("application_result", self.height, outcome.id, 0).value), outcome)
 
     def sign_call(
-        self, method: str, /, *, by: str | Keypair, pay: Mapping[str, int] | None = None, **arguments: object
+        self,
+        method: str,
+        /,
+        *,
+        by: str | Keypair,
+        pay: Mapping[str, str | int | Decimal] | None = None,
+        **arguments: object,
     ) -> bytes:
         """Return a signed call of the application, for a block of several transactions. Raises InvalidInput."""
         key, account = (
             (self.keypair(by), self.account(by)) if isinstance(by, str) else (by, account_of_key(by.public_key))
         )
-        data, payments = self._encode_arguments("transaction", method, arguments), payments_of(pay) or None
+        data = self._encode_arguments("transaction", method, arguments)
+        payments = payments_of(pay, self._decimals()) or None
         call = self.operation("call_application", by=account.hex(), method=method, arguments=data, payments=payments)
         valid_until = self.height + self.genesis.parameters.replay_window
         return Transaction(self.genesis.network_id, valid_until, self._salt(), account, (call,)).sign([key])

@@ -216,7 +216,7 @@ class Reason(IntEnum):
     )
     NOT_ADDRESSED = 347, "The request or quote is not addressed to this account."
     TOO_MANY_QUOTES = 348, "The indication or request has reached its limit of negotiations."
-    TERMS_DIFFER = 360, "The terms of the offer or repo differ from those that the signer stated."
+    TERMS_DIFFER = 360, "The terms in force differ from those that the signer saw. Read them, then sign again."
     UNKNOWN_OFFERING = 361, "There is no such offering or campaign."
     BAD_OFFERING = 362, "The terms of the offering or campaign are inconsistent."
     OFFERING_CLOSED = 363, "The offering has closed, or the campaign is not in a phase that allows this."

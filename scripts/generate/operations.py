@@ -71,10 +71,14 @@ commands, scenario files and views share. An operation that creates an object ma
 distinguishes otherwise equal objects. The object's identifier is derived from it ([tags](protocol/encoding.md)), and
 clients choose a random salt if none is given.
 
-Amounts are in whole units of their asset; `150 units` means smallest units. Four fields differ in the library, in files
-and under the former spellings (`market join-market`): in `cap`, `tolerance`, `most_amount` and a link's `limit`, a
-plain integer counts smallest units, with a warning. The commands in this reference read whole units there too, and
-refuse a plain integer if its asset is unknown.
+Amounts are in whole units of their asset; `150 units` means smallest units. A number whose unit is in doubt is refused:
+
+- a plain integer in `cap`, `tolerance`, `most_amount` and a link's `limit`. Write `5000.00`, or `500000 units`.
+  Only the commands in this reference read it as whole units, if its asset is known;
+- in a scenario or a proposal file, an integer without quotes for an asset with decimals;
+- a plain number for a rate, date, weekday, time of day or offset, and a time in seconds.
+
+An [amendment](../market/overview.md#changing-terms) may omit its terms, which then keep their present values.
 
 Refusals are checked in the order listed, and the first that applies decides. Those in parentheses arise earlier,
 while the signers are determined. *The guards* are checked whenever units move. [Reason codes](reason-codes.md)

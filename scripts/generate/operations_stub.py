@@ -11,8 +11,10 @@ from inspect import getdoc
 from textwrap import wrap
 
 from p2pledger.client.api.market import EXTRA_FIELDS, IMPLIED_FIELDS
+from p2pledger.client.api.zones import OPERATION_WITH_ZONE
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field
 from p2pledger.primitives.schema import forms as f
+from p2pledger.primitives.schema.amendments import stated_fields
 
 START = """\
 # mypy: disable-error-code="empty-body"
@@ -65,10 +67,13 @@ def operations_stub() -> str:
     """An operation with fields that only another field implies has two overloads."""
     lines = [START]
     for name, kind in sorted(OPERATIONS_BY_NAME.items()):
-        types = {field.name: type_of(field) for field in kind.form}
-        optional = {field.name for field in kind.form if is_optional_field(kind, field)}
+        types = {field.name: type_of(field) for field in stated_fields(kind)}
+        optional = {field.name for field in stated_fields(kind) if is_optional_field(kind, field)}
         types |= dict.fromkeys(EXTRA_FIELDS.get(name, ()), "_Number")
         optional.update(EXTRA_FIELDS.get(name, ()))
+        if name == OPERATION_WITH_ZONE:
+            types["zone"] = "str"
+            optional.add("zone")
         given, implied = IMPLIED_FIELDS.get(name, ("", ""))
         assert {*implied.split()} <= types.keys() - optional, f"{name} has no such required field"
         if given:

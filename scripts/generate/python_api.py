@@ -128,7 +128,7 @@ $ p2pledger cluster down
 - `check` raises `Refused` if the ledger has refused the transaction.
 - `do` takes every operation of [Operations](operations.md) by its name and fields.
 - An amount is a string, an int or a Decimal in units of its asset, never a float. In `cap`, `tolerance`,
-  `most_amount` and a link's `limit`, a plain integer counts smallest units and logs a warning: write `"5000.00"`.
+  `most_amount` and a link's `limit`, a plain integer is refused: write `"5000.00"`.
 - Amounts are exact, whatever your `decimal` context is. Your own arithmetic on them follows that context.
 - Calls take any integer with `__index__`, such as NumPy's, and any flat buffer of bytes. The fields of low-level
   records such as `Transfer` and `Parameters` need `int` and `bytes`.

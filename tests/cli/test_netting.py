@@ -19,12 +19,9 @@ def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str])
     run("market set-netting --by CSDC --market XCLI --mode cash --times 10:00 --money CNY@ICBC")
     join = "market join-market --account broker-3 --market XCLI --money CNY@ICBC"
     assert "12.50 CNY@ICBC of cover is missing" in str(run(f"{join} --cap 12.50", 1))
-    released = str(run(f"{join} --cap 5000", 1))
-    assert "cap: 5000 was taken as 50.00 CNY@ICBC" in released
-    assert "50.00 CNY@ICBC of cover is missing" in released
+    assert "could mean 5,000.00 or 50.00 CNY@ICBC" in str(run(f"{join} --cap 5000", 2))
     present = str(run("netting join --account broker-3 --market XCLI --money CNY@ICBC --cap 5000", 1))
     assert "5,000.00 CNY@ICBC of cover is missing" in present
-    assert "was taken as" not in present
     run(join)
     run("netting show XCLI")
     run("market close-cycle --market XCLI --cycle 1")

@@ -4,20 +4,27 @@ import re
 from pathlib import Path
 
 import pytest
+import trio
 
 from p2pledger.client.api.proposals import ProposalFile, change_text, change_to_table, parse_ranking
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter
 from p2pledger.primitives.notation.operations import Names
+from tests.client.api.amended_records import Client
+from tests.market.market_world import founded
 
 MANUAL = (Path(__file__).parents[2] / "docs/operating/governance.md").read_text(encoding="utf-8")
 ADMISSION, CHOICE, SUCCESSION = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
 
 
+def proposal_of(file):
+    return trio.run(file.proposal, Client(founded()), bytes(32), bytes(16), Names())
+
+
 def read(path, data):
     path.write_bytes(data)
-    return ProposalFile.load(path).proposal(bytes(32), bytes(16), Names())
+    return proposal_of(ProposalFile.load(path))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -25,7 +32,7 @@ def test_a_file_from_windows_is_the_same_proposal_and_reads_back(encoding, tmp_p
     made = read(tmp_path / "p.toml", ADMISSION.replace("\n", "\r\n").encode(encoding))
     assert made == read(tmp_path / "p.toml", ADMISSION.encode())
     tables = {"title": made.title, "change": [change_to_table(change, Names()) for change in made.options[0].changes]}
-    assert ProposalFile(tables).proposal(bytes(32), bytes(16), Names()) == made
+    assert proposal_of(ProposalFile(tables)) == made
 
 
 @pytest.mark.parametrize(
@@ -50,13 +57,12 @@ def test_a_wrong_file_says_where(old, new, said, tmp_path):
     assert "p.toml" in caught.value.where
 
 
-def test_the_amount_of_a_permission_counts_smallest_units_with_a_warning():
-    heard = []
+def test_the_amount_of_a_permission_needs_its_unit():
     change = {"do": "set_permission", "name": "n", "effect": "deny", "role": "anybody", "operations": "transfer"}
-    written = ProposalFile({"title": "t", "change": [change | {"most_amount": 5000}]})
-    made = written.proposal(bytes(32), bytes(16), Names(say=heard.append))
-    assert change_to_table(made.options[0].changes[0], Names())["most_amount"] == "5000"
-    assert heard == ["most_amount: 5000 was counted in smallest units: it is 50.00 of money with two decimals"]
+    with pytest.raises(InvalidInput, match="ambiguous amount"):
+        proposal_of(ProposalFile({"title": "t", "change": [change | {"most_amount": 5000}]}))
+    made = proposal_of(ProposalFile({"title": "t", "change": [change | {"most_amount": "5000 units"}]}))
+    assert change_to_table(made.options[0].changes[0], Names())["most_amount"] == "5,000 units"
 
 
 def test_the_text_of_a_change_omits_optional_numbers_that_are_unset():

@@ -98,14 +98,16 @@ async def test_a_trial_refuses_only_what_no_pending_transaction_can_change():
         assert refused == [(False, False)] * MAX_TRIALS + [(True, False)] * 3
 
 
-async def test_any_key_calls_an_open_application_in_smallest_units():
+async def test_any_key_calls_an_open_application_and_pays_decimal_amounts():
     options = {"callers": "anyone", "brokers": 2, "processes": False}
     async with p2pledger.Cluster(1, application=Probe, **options) as cluster:
         ledger = await cluster.ledger("broker-1")
         assert (await ledger.call("put", by=Keypair.generate(), key="a", value=5)).value == 5
         with pytest.raises(Rejected) as raised:  # This asset has two decimals.
-            await ledger.call("look", by="broker-1", pay={"CNY@ICBC": 25})
+            await ledger.call("look", by="broker-1", pay={"CNY@ICBC": "0.25"})
         assert raised.value.detail == "25 CNY@ICBC not accepted"
+        with pytest.raises(p2pledger.InvalidInput, match=r"could mean 25\.00 or 0\.25"):
+            await ledger.call("look", by="broker-1", pay={"CNY@ICBC": 25})
 
 
 def test_a_replacement_restarts_a_network_that_a_call_has_stopped(tmp_path):

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from p2pledger import Cluster
+from p2pledger import Cluster, InvalidInput
 from tests.cluster.nodes import PROCESSES
 from tests.polling import await_until
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
 
 
-async def test_a_ring_that_nobody_could_fund_gross_settles_at_the_close(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_ring_that_nobody_could_fund_gross_settles_at_the_close() -> None:
     day = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
     hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "00:00", "late": "move"}
     days = {"trade_day": day, "settle_day": day, "calendar": "XNET", "tolerance": 0, "leg_count": 2, "origin": "party"}
@@ -44,6 +44,5 @@ async def test_a_ring_that_nobody_could_fund_gross_settles_at_the_close(caplog: 
         after = await ledger.holdings("broker-1")
         assert (after[BOND], after[CASH]) == (before[BOND], before[CASH] - 2)
 
-        join = await ledger.operation("join_market", account="broker-1", market="XNET", money=CASH, cap=5000)
-        assert join.cap == 5000
-        assert f"cap: 5000 was taken as 50.00 {CASH}" in caplog.text
+        with pytest.raises(InvalidInput, match="5000 is an ambiguous amount"):
+            await ledger.operation("join_market", account="broker-1", market="XNET", money=CASH, cap=5000)

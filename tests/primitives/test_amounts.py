@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.amounts import parse_amount, parse_smallest_units, parse_units_or_amount
+from p2pledger.primitives.text.amounts import parse_amount, parse_explicit_amount, parse_smallest_units
 
 
 @pytest.mark.parametrize(
@@ -43,11 +43,10 @@ def test_a_count_of_smallest_units_has_no_fraction() -> None:
         parse_smallest_units("1.5")
 
 
-def test_plain_integers_stay_smallest_units_with_a_warning() -> None:
-    heard: list[str] = []
-    assert parse_units_or_amount("5", 2, "CNY@ICBC", heard.append) == 5
-    assert heard == ["5 was taken as 0.05 CNY@ICBC, counted in smallest units; for 5 CNY@ICBC write 5.00"]
+def test_a_plain_integer_is_refused_where_it_has_two_meanings() -> None:
+    for plain in ("5", 5, " 5 "):
+        with pytest.raises(InvalidInput, match=r"could mean 5\.00 or 0\.05 CNY@ICBC"):
+            parse_explicit_amount(plain, 2, "CNY@ICBC")
     for text, units in (("5.00", 500), ("0.05", 5), ("5 units", 5), ("0", 0)):
-        assert parse_units_or_amount(text, 2, "CNY@ICBC", heard.append) == units
-    assert parse_units_or_amount("5", 0, "DE0005140008@CSDC", heard.append) == 5
-    assert len(heard) == 1
+        assert parse_explicit_amount(text, 2, "CNY@ICBC") == units
+    assert parse_explicit_amount("5", 0, "DE0005140008@CSDC") == 5

@@ -70,7 +70,7 @@ WRITTEN: list[tuple[f.Field, Any, Any]] = [
     (f.TimeMs("at"), datetime(2026, 3, 2, 2, microsecond=250_000, tzinfo=UTC), 1_772_416_800_250),
     (f.Day("day"), "2026-03-02", 20_514),
     (f.Day("day"), date(2026, 3, 2), 20_514),
-    (f.Day("day"), 20_514, 20_514),
+    (f.Day("day"), "day+3000000", 3_000_000),
     (f.TimeOfDay("opening"), "09:00", 540),
     (f.TimeOfDay("cut_off", most=1_440), "24:00", 1_440),
     (f.TimeOfDay("opening"), time(9), 540),
@@ -91,7 +91,7 @@ WRITTEN: list[tuple[f.Field, Any, Any]] = [
     (PAIR, "CNY@ICBC, 12.5", (CASH, 1_250)),
     (PAIR, "amount=12.5,asset=CNY@ICBC", (CASH, 1_250)),
     (PAIR, {"asset": "CNY@ICBC", "amount": "12.50"}, (CASH, 1_250)),
-    (PAIR, ["CNY@ICBC", 1_250], (CASH, 1_250)),
+    (PAIR, ["CNY@ICBC", "1250 units"], (CASH, 1_250)),
     (PAIR, ["CNY@ICBC", 12.5], (CASH, 1_250)),
     (PAIR, '{"asset": "CNY@ICBC", "amount": "1,234.5"}', (CASH, 123_450)),
     (f.ListOf("pairs", PAIR), "CNY@ICBC,1;DE0005140008@CSDC,1", ((CASH, 100), (BOND, 1))),
@@ -187,7 +187,6 @@ def test_invalid_notation_is_refused_with_the_expected_format(field: f.Field, pl
 def test_amounts_are_in_the_decimals_of_the_asset_beside_them() -> None:
     legs = {"source": "alice", "target": "bob", "asset": "CNY@ICBC", "amount": "12.5"}
     assert t.parse_operation("transfer", legs, NAMES) == tx.Transfer(ALICE, BOB, CASH, 1_250)
-    assert t.parse_operation("transfer", legs | {"amount": 12}, NAMES) == tx.Transfer(ALICE, BOB, CASH, 12)
     assert t.parse_operation("transfer", legs | {"amount": "12 units"}, NAMES) == tx.Transfer(ALICE, BOB, CASH, 12)
     two = (f.AssetName("gives"), f.Amount("given"), f.AssetName("takes"), f.Amount("taken"), f.Amount("fee", "gives"))
     values = {"gives": CASH, "given": 100, "takes": BOND, "taken": 100, "fee": 100}
@@ -196,19 +195,21 @@ def test_amounts_are_in_the_decimals_of_the_asset_beside_them() -> None:
     }  # fmt: skip
 
 
-def test_the_interpretation_of_a_number_is_reported_with_its_field() -> None:
-    heard: list[str] = []
-    fields = {
-        "by": "alice", "name": "SH", "utc_offset": "480", "weekend": "5,sun", "holidays": "2026-10-01",
-        "opening_minute": "540", "cut_off_minute": "17:00", "settlement_minute": "14:00", "late": "refuse",
-    }  # fmt: skip
-    made = t.parse_operation("set_calendar", fields, t.Names({"alice": ALICE}, {}, heard.append))
-    assert made.values()[3:8] == (1_920, (5, 6), (20_727,), 540, 1_020)
-    assert heard == [
-        "utc_offset: 480 was taken as +08:00, counted in minutes from UTC",
-        "weekday: 5 was taken as Saturday, since 0 is Monday here",
-        "opening_minute: 540 was taken as 09:00, counted in minutes from midnight",
-    ]
+@pytest.mark.parametrize(
+    ("field", "plain"),
+    [
+        (f.UtcOffset("utc_offset"), "8"),
+        (f.Weekday("weekday"), "0"),
+        (f.TimeOfDay("opening_minute"), 900),
+        (f.Day("record_day"), "46083"),
+        (f.TimeMs("until_ms"), 1_900_000_000),
+        (f.Rate("rate"), 3),
+        (f.Amount("amount"), 5_000),
+    ],
+)
+def test_a_number_whose_unit_is_in_doubt_is_refused(field: f.Field, plain: object) -> None:
+    with pytest.raises(InvalidInput, match="could mean"):
+        t.parse_field(field, plain, t.Names(decimals={CASH: 2}), asset=CASH)
 
 
 def test_a_tolerance_is_an_amount_of_the_money_in_the_legs() -> None:
@@ -224,9 +225,8 @@ def test_a_tolerance_is_an_amount_of_the_money_in_the_legs() -> None:
         assert made.tolerance == units
         assert t.parse_operation("instruct", t.format_operation_fields(made, names), names) == made
     assert heard == []
-    made = t.parse_operation("instruct", fields | {"tolerance": "5"}, names, bytes(16))
-    assert (made.values()[9], len(heard)) == (5, 1)
-    assert "5 was taken as 0.05 CNY@ICBC" in heard[0]
+    with pytest.raises(InvalidInput, match=r"could mean 5\.00 or 0\.05 CNY@ICBC"):
+        t.parse_operation("instruct", fields | {"tolerance": "5"}, names, bytes(16))
     with pytest.raises(InvalidInput, match="Write a point before the decimals"):
         t.parse_operation("instruct", fields | {"tolerance": "1,5"}, names, bytes(16))
 
@@ -249,7 +249,7 @@ PERMISSION = {"by": "alice", "name": "n", "effect": "deny", "role": "anybody", "
         ("set_permission", PERMISSION, "most_amount", None),
     ],
 )
-def test_a_plain_integer_is_whole_units_or_refused_except_under_released_spellings(
+def test_a_plain_integer_is_whole_units_in_commands_or_refused(
     operation: str, fields: dict[str, str], name: str, whole: int | None
 ) -> None:
     heard: list[str] = []
@@ -266,9 +266,8 @@ def test_a_plain_integer_is_whole_units_or_refused_except_under_released_spellin
             read("5000", whole_units=True)
     assert read("5000 units", whole_units=True) == read("5000 units", whole_units=False) == 5000
     assert heard == []
-    assert read("5000", whole_units=False) == 5000
-    [warning] = heard
-    assert warning.startswith(f"{name}: 5000 was")
+    with pytest.raises(InvalidInput, match="5000 is an ambiguous amount"):
+        read("5000", whole_units=False)
     assert read("0", whole_units=True) == 0
 
 
@@ -285,7 +284,7 @@ def test_unlimited_values_are_written_as_all_or_any() -> None:
     assert t.parse_field(f.Day("maturity", zero="none"), "None", names) == 0
     assert len(heard) == 1
     most = next(field for field in SetPermission.form if field.name == "most_amount")
-    assert (t.parse_field(most, "any", names), t.parse_field(most, "105,025", names)) == (0, 105_025)
+    assert (t.parse_field(most, "any", names), t.parse_field(most, "105,025 units", names)) == (0, 105_025)
     assert t.describe_expected(most) == "a number of smallest units such as '105025 units', or any"
 
 

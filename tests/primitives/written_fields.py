@@ -55,6 +55,8 @@ def written_fields(kind, rng, parties, assets):
                 return rng.choice(parties)
             case forms.AssetName():
                 return rng.choice(assets)
+            case forms.Amount() if field.counted:
+                return rng.choice(["0", "25 units", "1,000 units", "150 units"])
             case forms.Amount():
                 return rng.choice(["0", "25", "1,000", "150 units"])
             case forms.Blob():

@@ -73,7 +73,7 @@ def make(
     written = _written(file, settings or (), title)
 
     async def operation(client: Client, account: bytes, names: Names) -> Propose:
-        made = written.proposal(account, os.urandom(16), names)
+        made = await written.proposal(client, account, os.urandom(16), names)
         if not unknown_rules:
             _require_known_rules(made.options)
         return made
@@ -149,7 +149,7 @@ def decree(
     written = _written(file, settings or (), title)
 
     async def operation(client: Client, account: bytes, names: Names) -> Decree:
-        return written.decree(account, os.urandom(16), names)
+        return await written.decree(client, account, os.urandom(16), names)
 
     _send(operation, by, sending)
 

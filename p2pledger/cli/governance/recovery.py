@@ -72,31 +72,35 @@ def set_guardians(
     ] = None,
     threshold: Annotated[
         int | None,
-        typer.Option("--threshold", min=0, help="The number of guardians that must agree; by default more than half."),
+        typer.Option("--threshold", min=0, help="The number of guardians that must agree; at first more than half."),
     ] = None,
-    lock_hours: HoursOption = 48,
+    lock_hours: Annotated[
+        int | None, typer.Option("--lock-hours", min=0, help="The hours before new keys take effect; at first 48.")
+    ] = None,
     may_suspend: Annotated[
-        bool, typer.Option("--may-suspend", help="Let the guardians suspend your keys during the time lock.")
-    ] = False,
+        bool | None,
+        typer.Option("--may-suspend/--no-suspend", help="Let the guardians suspend your keys during the time lock."),
+    ] = None,
     none: Annotated[bool, typer.Option("--none", help="Remove all guardians.")] = False,
     *,
     sending: _Sending,
 ) -> None:
     """Set the guardians of an account. A later change takes effect only after the current time lock.
 
+    A change keeps the terms that are not given. Other guardians need their --threshold.
+
     \b
     Example: p2pledger account recovery set broker-1 --guardian CCDC --guardian CSDC --guardian ICBC
     """
-    if none == bool(guardian):
+    given = {"threshold": threshold, "lock_hours": lock_hours, "may_suspend": may_suspend}
+    fields = {name: str(value) for name, value in given.items() if value is not None}
+    if (none and guardian) or not (none or guardian or fields):
         raise InvalidInput("no guardians are given", hint="Give --guardian, or --none", code="usage")
-    majority = len(guardian) // 2 + 1 if guardian else 0
-    fields = {
-        "guardians": _listed(guardian or ()),
-        "threshold": str(majority if threshold is None else threshold),
-        "lock_hours": str(lock_hours),
-        "may_suspend": str(may_suspend),
-    }
-    _send("set_recovery", who, fields, sending)
+    if none:
+        fields = {"threshold": "0", "lock_hours": "48", "may_suspend": "off", **fields, "guardians": ""}
+    elif guardian:
+        fields["guardians"] = _listed(guardian)
+    _send("set_recovery", who, fields, sending, threshold=str(len(guardian or ()) // 2 + 1))
 
 
 @app.command()
@@ -171,8 +175,8 @@ def cancel(who: WhoArgument, by: ByOption, sending: _Sending) -> None:
     _send("cancel_recovery", who, fields, sending)
 
 
-def _send(operation: str, who: str, fields: dict[str, str], sending: Sending) -> None:
-    send_operation(operation, {"account": who, **fields}, None, **asdict(sending))
+def _send(operation: str, who: str, fields: dict[str, str], sending: Sending, **first_terms: str) -> None:
+    send_operation(operation, {"account": who, **fields}, None, **asdict(sending), first_terms=first_terms)
     if not (sending.draft or sending.for_approval or sending.as_json):
         show(who, sending.directory, sending.node)
 

@@ -82,8 +82,7 @@ def call(
 
     async def work(ledger: Ledger) -> None:
         given = await _parse_arguments(ledger, "transaction", method, arguments)
-        units = {asset: (await ledger._amount_to_units(asset, amount))[1] for asset, amount in amounts.items()}
-        result = await ledger.call(method, by=by, pay=units, once=sending.once, timeout_s=sending.timeout, **given)
+        result = await ledger.call(method, by=by, pay=amounts, once=sending.once, timeout_s=sending.timeout, **given)
         outcome = result.outcome
         if sending.as_json:
             about = {"id": outcome.id.hex(), "height": outcome.height, "is_repeat": outcome.is_repeat}

@@ -101,35 +101,35 @@ def service(
     by: Annotated[str, typer.Option("--by", metavar="NAME", help="The bond's issuer, whose account is debited.")],
     per: Annotated[str, typer.Option("--per", metavar="UNITS", help="The number of units to which the terms refer.")],
     record_days: Annotated[
-        int, typer.Option("--record-days", min=1, max=30, help="Business days from a record date to its payment date.")
-    ] = 1,
+        int | None,
+        typer.Option("--record-days", min=1, max=30, help="Business days from record date to payment; at first 1."),
+    ] = None,
     rounding: Annotated[
-        str, typer.Option("--rounding", help="The rounding of each coupon: down, half_up or half_even.")
-    ] = "down",
+        str | None, typer.Option("--rounding", help="Each coupon's rounding: down (at first), half_up or half_even.")
+    ] = None,
     publishers: PublishersOption = None,
-    greatest_age: GreatestAgeOption = 5,
+    greatest_age: Annotated[
+        int | None,
+        typer.Option("--greatest-age", min=0, max=10_000, help="The days for which a rate stays valid; at first 0."),
+    ] = None,
     *,
     sending: Sending,
 ) -> None:
     """Let the ledger service a bond, with the terms in a file: coupons, instalments and redemption.
 
     The issuer and the bond's depository sign. 'p2pledger asset action list ASSET' shows the next payment.
+    New terms for a serviced bond keep the options that are not given.
 
     \b
     Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100
     """
     import json
 
-    fields = {
-        "by": by,
-        "asset": asset,
-        "per": per,
-        "terms": read_terms(file).encode().hex(),
-        "record_days": str(record_days),
-        "rounding": rounding,
-        "publishers": json.dumps(publishers or []),
-        "greatest_age": str(greatest_age),
-    }
+    fields = {"by": by, "asset": asset, "per": per, "terms": read_terms(file).encode().hex()}
+    options = {"record_days": record_days, "rounding": rounding, "greatest_age": greatest_age}
+    fields |= {name: str(value) for name, value in options.items() if value is not None}
+    if publishers:
+        fields["publishers"] = json.dumps(list(filter(None, publishers)))
     send_operation("service-bond", fields, None, **asdict(sending))
 
 

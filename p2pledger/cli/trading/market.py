@@ -30,7 +30,6 @@ from p2pledger.cli.shared.names import account_named_by, known_names, read_polic
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.cli.trading.spellings import SWITCH, OperationCommand, option_name, option_names
-from p2pledger.client.api.amendments import AMENDING_OPERATIONS, note_on_omitted_terms, with_current_terms
 from p2pledger.client.api.references import INSTRUCTION_KIND, expand_references, record_kinds
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -141,12 +140,19 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     """
     from p2pledger.client.api.market import EXTRA_FIELDS
     from p2pledger.client.api.zones import OPERATION_WITH_ZONE
-    from p2pledger.primitives.notation.meanings import placeholder
-    from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field, merge_lists
+    from p2pledger.primitives.notation.meanings import note_on_omitted_terms, placeholder
+    from p2pledger.primitives.notation.operations import (
+        OPERATIONS_BY_NAME,
+        has_first_value,
+        is_optional_field,
+        merge_lists,
+    )
+    from p2pledger.primitives.schema.amendments import is_term, stated_fields
     from p2pledger.primitives.schema.forms import ListOf, SigningPolicy, Switch
 
     name, kind = operation.replace("_", "-"), OPERATIONS_BY_NAME[operation]
-    lists = {item.name: item for item in kind.form if isinstance(item, ListOf)}
+    form = stated_fields(kind)
+    lists = {item.name: item for item in form if isinstance(item, ListOf)}
     has_on = any(item.name == "on" for item in kind.form)
     has_policy = any(isinstance(item, SigningPolicy) for item in kind.form)
 
@@ -184,10 +190,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             raise
 
     parameters = []
-    has_zone, keeps_terms = (
-        operation == OPERATION_WITH_ZONE,
-        operation in AMENDING_OPERATIONS or operation == "set_book",
-    )
+    has_zone = operation == OPERATION_WITH_ZONE
     if operation in (OPERATION_WITH_ZONE, _APPEND):
         extra, asked = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
         named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
@@ -218,17 +221,18 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         parameters.append(
             inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=text)
         )
-    for item in kind.form:
+    for item in form:
         if item.name == "on":
             parameters += _on_parameters(kind)
             continue
-        may_lack = is_optional_field(kind, item) or (has_zone and item.name == "utc_offset")
+        may_lack = is_optional_field(kind, item)
         may_lack |= operation == "correct_instruction" and item.name not in ("instruction", "by")
         explained = _option_help(kind, item, whole_units=whole_units)
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
-        if keeps_terms:
-            explained = explained.replace("Default:", "Kept if omitted; at first:")
+        if is_term(kind, item):
+            explained = explained.replace("Default:", "At first:")
+            explained += "" if has_first_value(kind, item) else " Required at first."
         metavar = SWITCH if isinstance(item, Switch) else placeholder(item)
         option = typer.Option(*option_names(operation, item), metavar=metavar, help=explained, show_default=False)
         taken: Any = list[str] if item.name in lists else str
@@ -245,16 +249,14 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     parameters.sort(key=lambda item: item.default is not inspect.Parameter.empty)
     with_signature(run, inspect.Signature([*parameters, *sending_parameters(_FileSending if has_draft else Sending)]))
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
-    used = {placeholder(item).removesuffix(",...") for item in kind.form}
+    used = {placeholder(item).removesuffix(",...") for item in form}
     reference = f"'p2pledger docs operations {operation}' says who may send it."
-    epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), reference])
+    epilog = " ".join([*(f"{word} is {text}." for word, text in _FORMATS.items() if word in used), reference])
     if any(isinstance(item, Switch) and item.name != "on" for item in kind.form):
         epilog = f"A switch without a value is on. {epilog}"
     if lists:
         epilog = f"A list option may be repeated, and its items add up. {epilog}"
-    epilog = f"{note_on_omitted_terms(operation)} {epilog}".lstrip()
-    if operation == "set_book":
-        epilog = f"The defaults are those of a new book. A listed book keeps the terms that are not given. {epilog}"
+    epilog = f"{note_on_omitted_terms(kind)} {epilog}".lstrip()
     summary = _for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind)
     single.command(name, cls=OperationCommand, help=summary, epilog=epilog)(command(run))
     return typer.main.get_command(single)
@@ -296,7 +298,7 @@ def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> s
     elif field.name == "only":
         form = "controllers' names or identifiers, as 'account positions' prints them"
     elif isinstance(field, Amount) and field.counted and field.of and not whole_units:
-        form = "a plain integer counts smallest units here: write 5.00 for five whole units"
+        form = "write its decimals, as in 5.00"
     return _for_terminal(field_help(kind, field, form), kind)
 
 
@@ -324,8 +326,12 @@ def send_operation(
     once: str = "",
     for_approval: bool = False,
     amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None,
+    first_terms: Mapping[str, str] | None = None,
 ) -> None:
-    """Build, sign and send an operation and print its outcome, or write it to a draft. ``amend`` completes it."""
+    """Build, sign and send an operation and print its outcome, or write it to a draft.
+
+    ``amend`` completes it. ``first_terms`` are the command's own defaults, unless the operation amends a record.
+    """
     import time
     from dataclasses import replace
 
@@ -335,13 +341,15 @@ def send_operation(
     from p2pledger.cli.trading.book import progress_text
     from p2pledger.client.access.directory import ClusterState
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.amendments import build_amendment
+    from p2pledger.client.api.expected_terms import with_expected_terms
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
     from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
-    from p2pledger.primitives.notation.operations import parse_operation
+    from p2pledger.primitives.notation.operations import operation_kind, parse_operation
 
     cluster = ClusterState.load(directory)
     now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
@@ -360,12 +368,16 @@ def send_operation(
             return await build_affirmation(client, names, texts), names
         given, names = await expand_references(client, names, name, texts)
         units, salt = replace(names, whole_units=whole_units), os.urandom(16)
-        operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
+        if (kind := operation_kind(name)).amends:
+            operation = await build_amendment(client, kind, given, units, salt, first_terms=first_terms or {})
+        else:
+            operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
         operation = await SideDefaults().apply(client, operation, texts)
         if amend:
             operation = await amend(client, operation)
+        [operation] = await with_expected_terms(client, [operation], is_draft=for_approval or draft is not None)
         await warn_of_rivals(client, [operation], warn)
-        return await with_current_terms(client, operation, given), names
+        return operation, names
 
     async def build(client: Client) -> list[list[Operation]]:
         return [[(await asked_for(client))[0]]]

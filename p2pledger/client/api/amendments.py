@@ -1,108 +1,80 @@
-"""Completes an amendment with the present terms that its caller has not named.
-
-An operation states all its terms. Without this step, a change of one would reset the others to their defaults.
-"""
+"""Completes an amendment with the present terms that its author has not named (``schema/amendments.py``)."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
-
-if TYPE_CHECKING:  # The command line loads a client only when it needs one.
-    from p2pledger.client.api.queries import Queries
-    from p2pledger.primitives.schema.forms import Operation
-
-AMENDING_OPERATIONS: Final = frozenset({"agree_link", "agree_repo_terms", "issue_claim", "set_share_class"})
-REPLACING_OPERATIONS: Final = frozenset(
-    [
-        "announce_action",
-        "authorise_money",
-        "describe",
-        "join_market",
-        "open_channel",
-        "register_party",
-        "restrict_transfers",
-        "set_calendar",
-        "set_fail_rules",
-        "set_holder_rules",
-        "set_netting",
-        "set_permission",
-        "set_recovery",
-    ]
+from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
+from p2pledger.primitives.responses.amendments import AMENDED_TERMS_VIEW, AmendedTerms
+from p2pledger.primitives.schema.amendments import (
+    TermVersions,
+    encode_terms,
+    key_fields,
+    key_of,
+    term_fields,
+    with_guard,
 )
-"""Operations that replace a whole list or rule set, so that omitting a term removes it."""
+from p2pledger.primitives.schema.forms import Operation
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.primitives.notation.values import Names
+
+_AmendmentT = TypeVar("_AmendmentT")
+_NO_FIELDS: Final[Mapping[str, Any]] = {}
 
 
-def note_on_omitted_terms(operation: str) -> str:
-    """Return the help sentence about an operation's omitted terms; empty for most operations."""
-    if operation in AMENDING_OPERATIONS:
-        return "The defaults are those of new terms. An amendment keeps the terms that are not given."
-    if operation in REPLACING_OPERATIONS:
-        return "It replaces all earlier terms: one that is not given returns to its default."
-    return ""
+async def build_amendment(
+    client: Client,
+    kind: type[_AmendmentT],
+    fields: Mapping[str, Any],
+    names: Names,
+    salt: bytes = b"",
+    *,
+    earlier: Sequence[object] = (),
+    first_terms: Mapping[str, Any] = _NO_FIELDS,
+) -> _AmendmentT:
+    """Build an amending operation or governance change from the fields that its author names.
 
-
-async def with_current_terms(client: Queries, operation: Operation, named: Collection[str]) -> Operation:
-    """Fill in the current values of the fields that the caller has not ``named``, if the operation amends terms.
-
-    Other operations are returned unchanged.
-
-    Raises RequestFailed if terms may exist that cannot be read.
+    It builds on the last amendment of the same record among the ``earlier`` ones of its transaction or proposal.
+    ``first_terms`` replace the schema's defaults for a new record. Raises InvalidInput, or RequestFailed
+    ``not_entitled`` if terms that the client may not read could be lost.
     """
-    from p2pledger.engine.rpc.connection import RequestFailed
-    from p2pledger.primitives.chain.transactions import decode_operation
-    from p2pledger.primitives.codec import encode
-    from p2pledger.primitives.responses.amendments import PresentTerms
-    from p2pledger.primitives.schema.forms import operation_name
-
-    kind = type(operation)
-    omitted = [field.name for field in kind.form if field.name not in named]
-    if operation_name(kind) not in AMENDING_OPERATIONS or not omitted:
-        return operation
+    now_ms = client.signing_clock.now_ms()
+    key = parse_key(kind, fields, names)
+    if key is None or fields.get("replaced_digest"):  # A new record, or a complete amendment in its text form.
+        return parse_amendment(kind, {**first_terms, **fields}, names, salt, (), now_ms)
+    if same := [each for each in earlier if type(each) is kind and key_of(each) == key]:
+        return parse_amendment(kind, fields, names, salt, encode_terms(kind, same[-1:]), now_ms)
+    can_guard = await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS)
     try:
-        present = (await client.view(PresentTerms, "present_terms", encode(operation.values()))).statement
+        present = await fetch_terms(client, kind, key)
     except RequestFailed as refusal:
-        if refusal.code not in ("unknown_view", "not_entitled"):
+        omitted = [term.name for term in term_fields(kind) if term.name not in fields]
+        if refusal.code != "not_entitled":
             raise
-        if refusal.code == "unknown_view" and await _are_first_terms(client, operation):
-            return operation
-        raise RequestFailed(
-            f"{operation_name(kind)} would reset the terms that you did not give",
-            why=refusal.what
-            if refusal.code == "not_entitled"
-            else "the node's release is too old to report the current terms",
-            hint=f"Give {', '.join(omitted)} too, or ask a node that reports the current terms",
-            code=refusal.code,
-        ) from None
-    if not present.operation:
-        return operation
-    if type(terms := decode_operation(present.operation)) is not kind:
-        raise PeerFault("the node returned the current terms of a different operation", code="malformed")
-    return replace(operation, **{name: getattr(terms, name) for name in omitted})
+        if omitted and not can_guard:
+            raise RequestFailed(
+                "the amendment would reset the terms that you did not give",
+                why=refusal.what,
+                hint=f"Give {', '.join(omitted)} too, or let a party that may read the terms send it",
+                code=refusal.code,
+            ) from None
+        # All terms replace whatever is in force. Fewer can only be first terms, or the ledger refuses them.
+        present, can_guard = (), bool(omitted)
+    amendment = parse_amendment(kind, fields if present else {**first_terms, **fields}, names, salt, present, now_ms)
+    return with_guard(amendment, present) if can_guard else amendment
 
 
-async def _are_first_terms(client: Queries, operation: Operation) -> bool:
-    """Return whether an operation sets terms for the first time, by reading their row directly.
-
-    This serves nodes that lack the view ``present_terms`` (rules version 5 or earlier), whose row keys never change.
-    """
-    from p2pledger.engine.ledger.tables import Table
-    from p2pledger.primitives.market.cap_table import SetShareClass
-    from p2pledger.primitives.market.links import AgreeLink
-    from p2pledger.primitives.market.parties import IssueClaim
-    from p2pledger.primitives.market.repos import AgreeRepoTerms
-
-    match operation:
-        case AgreeLink():
-            table, key = Table.LINKS, operation.source + operation.target + operation.instrument
-        case AgreeRepoTerms():
-            table, key = Table.REPOS, bytes((1,)) + operation.id
-        case IssueClaim():
-            table, key = Table.CLAIMS, operation.subject + operation.topic.encode().ljust(16, b"\0") + operation.issuer
-        case _:
-            assert isinstance(operation, SetShareClass), "no other operation amends terms"
-            table, key = Table.ISSUER_SERVICES, bytes((71,)) + operation.asset
-    return (await client.row(table, key.ljust(table.key_width, b"\0"))).value is None
+async def fetch_terms(client: Client, kind: type[Any], key: Sequence[Any]) -> TermVersions:
+    """Return the present terms of the record that an amendment with this key would replace."""
+    encoded = encode(tuple([field.encode(value) for field, value in zip(key_fields(kind), key, strict=True)]))
+    answer = await client.view(AmendedTerms, AMENDED_TERMS_VIEW, not issubclass(kind, Operation), kind.code, encoded)
+    if any(len(version) != len(term_fields(kind)) for version in answer.statement.versions):
+        raise PeerFault("the node returned the terms of another kind of record", code="malformed")
+    return answer.statement.versions

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from p2pledger.client.api.outcomes import Outcome, Refused
-from p2pledger.primitives.applications.parameters import check_arguments, check_payments
+from p2pledger.primitives.applications.parameters import check_arguments, parse_payments
 from p2pledger.primitives.applications.values import Account, decode_value, encode_value
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.deferred import dataclass
@@ -139,6 +139,6 @@ def encode_arguments(line: MethodLine, arguments: Mapping[str, object], account_
     return data
 
 
-def payments_of(pay: Mapping[str, int] | None) -> list[dict[str, str]]:
+def payments_of(pay: object, decimals: Mapping[bytes, int]) -> list[dict[str, str]]:
     """Return the records of a call's ``pay``, for the field ``payments``. Raises InvalidInput."""
-    return [{"asset": asset, "amount": f"{units} units"} for asset, units in check_payments(pay).items()]
+    return [{"asset": asset, "amount": f"{units} units"} for asset, units in parse_payments(pay, decimals).items()]

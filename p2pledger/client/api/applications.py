@@ -7,6 +7,7 @@ outdate them, so it reads them again before it reports that a call does not fit,
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from decimal import Decimal
 from functools import partial
 from typing import Any, Final
 
@@ -33,6 +34,7 @@ from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import ApplicationInfo, MethodLine
 
@@ -73,15 +75,16 @@ class ApplicationCalls(LedgerBase):
         /,
         *,
         by: str | Keypair,
-        pay: Mapping[str, int] | None = None,
+        pay: Mapping[str, str | int | Decimal] | None = None,
         once: str = NO_KEY,
         timeout_s: float = 60.0,
         **arguments: object,
     ) -> CallResult:
         """Call a ``@transaction`` of the application, and return its result when it is final.
 
-        ``by`` names the signer. Where anyone may call, it can be a key. ``pay`` gives smallest units by asset, such
-        as ``{"EUR@BANK": 25}``. With the idempotency key ``once``, a repeat returns the first result,
+        ``by`` names the signer. Where anyone may call, it can be a key. ``pay`` gives amounts by asset, such as
+        ``{"EUR@BANK": "6.50"}``; an integer is refused for an asset with decimals.
+        With the idempotency key ``once``, a repeat returns the first result,
         and other arguments raise InvalidInput ``name_reused``. The value, like the outcome, is the word of one node.
 
         Raises ``Rejected`` if the method rejects the call, ``Refused`` for any other refusal, InvalidInput ``bad_call``
@@ -93,7 +96,7 @@ class ApplicationCalls(LedgerBase):
             "by": by if isinstance(by, str) else account_of_key(by.public_key).hex(),
             "method": method,
             "arguments": await self._encode_arguments("transaction", method, arguments),
-            "payments": payments_of(pay) or None,
+            "payments": await self._payments(pay) or None,
         }
         if isinstance(by, str):
             outcome = await self._execute([("call_application", fields)], once, timeout_s)
@@ -126,6 +129,12 @@ class ApplicationCalls(LedgerBase):
             if page.lines or trio.current_time() >= until_s:
                 return events_of(page, after)
             await trio.sleep(_POLL_S)
+
+    async def _payments(self, pay: object) -> list[dict[str, str]]:
+        async def convert(names: Names) -> list[dict[str, str]]:
+            return payments_of(pay, names.decimals)
+
+        return [] if pay is None else await self._read_with_retry(lambda: self._resolver.run(convert))
 
     def _forget_methods_after(self, code: int) -> None:
         if code == Reason.BAD_CALL:

@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 TRADING_OPERATIONS: Final = ("set_book", "set_book_phase", "halt_book", "cancel_trading_order", "enter_trading_order")
 """The operations that ``with_trading_fields`` is applied to."""
 _INHERITED_ORDER_FIELDS: Final = ("side", "quantity", "price", "time_in_force", "expires_ms", "self_trade", "reference")
-_PRESERVED_BOOK_TERMS: Final = ("buy_lot", "quoted_per", "price_limit", "auction_rule", "members_only", "calendar")
 
 
 def resolve_account(names: Names, who: object) -> bytes:
@@ -155,12 +154,12 @@ async def with_trading_fields(
     """Complete the fields of an order-book operation: resolve identifiers, and convert the quantity to smallest units.
 
     ``by`` defaults to the book's venue, or to the account of the order that is cancelled or replaced. A replacement
-    keeps the terms that it does not give, and so does a change of a book. Other operations keep their fields.
+    keeps the terms that it does not give. Other operations keep their fields.
     """
     given = dict(fields)
     match operation.replace("-", "_"):
         case "set_book":
-            return await _with_current_terms(client, names, given)
+            return _with_split_timetable(given)
         case "set_book_phase" | "halt_book" if "book" in given:
             book = await resolve_book(client, names, given["book"])
             return {"by": book.venue, **given, "book": book.book}
@@ -179,18 +178,10 @@ async def with_trading_fields(
     return given
 
 
-async def _with_current_terms(client: Queries, names: Names, given: dict[str, Any]) -> dict[str, Any]:
-    """Fill in a book's present terms, so that changing only the tick does not reset the price limit or membership."""
+def _with_split_timetable(given: dict[str, Any]) -> dict[str, Any]:
     timetable = given.get("timetable")
     if isinstance(timetable, str) and re.match(r" *[0-9:]+ +[A-Za-z]", timetable):  # As 'book show' prints it.
         given["timetable"] = [entry.split() for entry in re.split("[,;]", timetable)]
-    if not (given.get("venue") and given.get("symbol")):
-        return given
-    symbol = parse_scalar(Text("symbol", 1, MAX_SYMBOL_BYTES), given["symbol"], names)
-    for line in (await client.books(venue=resolve_account(names, given["venue"]), symbol=symbol)).statement.lines:
-        if line.symbol == symbol and line.phase != "delisted":
-            kept = {name: getattr(line, name) for name in _PRESERVED_BOOK_TERMS if getattr(line, name)}
-            return {**kept, "timetable": [[each.time, each.phase] for each in line.timetable], **given}
     return given
 
 

@@ -120,7 +120,7 @@ class BulkCalls(LedgerBase):
         from p2pledger.client.api.side_tables import SideTable
 
         self.client.check_loop()
-        sides = SideTable(read_columns(table, constants), self.client, self._resolver, self._log_units_warning)
+        sides = SideTable(read_columns(table, constants), self.client, self._resolver)
         with allow_stale_while_preparing():
             await self._read_with_retry(sides.prepare, timeout_s)
         advice = "Repeat the call: no side enters twice"

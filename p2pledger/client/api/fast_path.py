@@ -16,9 +16,9 @@ from dataclasses import field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from p2pledger.client.api.amendments import AMENDING_OPERATIONS
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import FEE_QUERY
+from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
 from p2pledger.client.api.own_sides import (
     PLAIN_TRADE,
@@ -44,6 +44,7 @@ from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.forms import Account, Operation
 from p2pledger.primitives.text.amounts import parse_amount
+from p2pledger.primitives.text.typed_text import ignore_note
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.trading import BookLine
@@ -59,8 +60,6 @@ _PLACEHOLDER: Final = bytes(32)
 @dataclass(slots=True)
 class PreparedCall:
     operations: list[Operation]
-    notes: list[str]
-    """How ambiguous values were read."""
     signers: Sequence[bytes] = ()
     """The first one pays the fee."""
     keypairs: Sequence[Keypair] = ()
@@ -102,8 +101,8 @@ def is_eligible(call: PlainCall) -> bool:
 
 @lru_cache(1_024)
 def _is_eligible(name: str) -> bool:
-    plan = lookup_plan(name)
-    if plan.name in AMENDING_OPERATIONS or operation_kind(name).__name__ in UPGRADE_OPERATIONS:
+    plan, kind = lookup_plan(name), operation_kind(name)
+    if kind.amends or kind.__name__ in UPGRADE_OPERATIONS:
         return False
     return plan.is_self_contained or name == _ORDER
 
@@ -138,6 +137,7 @@ class FastPath:
                 prepared = await self._build_all(calls, lookups, base)
                 await self._complete_sides(calls, prepared, lookups.sides)
                 built = [call for call in prepared if call]
+                await self._add_expected_terms(built)
                 await self._find_signers(built)
                 await self._find_keys(built, lookups)
                 if reads_fee and built:
@@ -197,6 +197,13 @@ class FastPath:
                         built.operations[at] = await defaults.apply(self._client, built.operations[at], fields)
             except InvalidInput:  # The general path raises it again, for this caller alone.
                 prepared[number] = None
+
+    async def _add_expected_terms(self, calls: list[PreparedCall]) -> None:
+        if lacking := [call for call in calls if any(operation.expects for operation in call.operations)]:
+            operations = [operation for call in lacking for operation in call.operations]
+            completed = iter(await with_expected_terms(self._client, operations, is_draft=False))
+            for call in lacking:
+                call.operations = [next(completed) for _ in call.operations]
 
     async def _read_books(self, books: set[str], lookups: Lookups) -> dict[str, BookLine | None]:
         from p2pledger.primitives.responses.trading import BookLine
@@ -300,7 +307,7 @@ def _book_queries(books: Iterable[str], find_venue: Callable[[str], bytes | None
 
 
 def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | None:
-    prepared = PreparedCall([], [])
+    prepared = PreparedCall([])
     try:
         for name, given in call:
             fields = {**PLAIN_TRADE, **given} if name == "instruct" else given
@@ -310,7 +317,7 @@ def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | No
                     return None
                 units = parse_amount(str(fields["quantity"]), book.security_decimals, "")
                 fields = {**fields, "book": book.book, "quantity": str(units)}
-            operation = try_parse_operation(name, fields, names, prepared.notes.append, os.urandom(16))
+            operation = try_parse_operation(name, fields, names, ignore_note, os.urandom(16))
             if operation is None:
                 return None
             prepared.operations.append(with_leg_count(operation, given) if name == "instruct" else operation)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
@@ -13,10 +12,11 @@ from functools import partial
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from p2pledger.client.api.amendments import AMENDING_OPERATIONS, with_current_terms
+from p2pledger.client.api.amendments import build_amendment
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.customers import fetch_units_at_brokers
 from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
+from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
 from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, account_fields, is_eligible, named_signers
 from p2pledger.client.api.frozen import fetch_frozen
@@ -51,11 +51,12 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.parser import try_parse_operation
-from p2pledger.primitives.notation.values import Names, parse_scalar
+from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.text.amounts import SMALLEST_UNITS_NOTE, amount_of, number_text, parse_amount
+from p2pledger.primitives.text.amounts import amount_of, number_text, parse_amount
 from p2pledger.primitives.text.display import html_table
+from p2pledger.primitives.text.typed_text import ignore_note
 
 if TYPE_CHECKING:
     from p2pledger.client.api.drafts import Draft
@@ -280,8 +281,6 @@ class LedgerBase:
                 if once and (first := await self._find_first(once, request_digest(operations), by, timeout_s)):
                     return TransactionIntent((), bytes(32), (), once, request, request, first)
                 raise
-        for note in prepared.notes:
-            self._log_units_warning(note)
         digest = digest_of(prepared.operations) if once else b""
         if earlier:
             return TransactionIntent((), bytes(32), (), once, digest, request, earlier=earlier)
@@ -333,14 +332,14 @@ class LedgerBase:
         """Prepare a call on the general path, which reads every notation and explains every error."""
 
         async def prepare(names: Names) -> PreparedCall:
-            made = [await self._build_operation(name, fields, names) for name, fields in plain]
+            made = await self._build_in_order(plain, names, is_draft=False)
             if is_signed:  # What it refers to may be gone since: nobody can say who signs it now.
-                return PreparedCall(made, [])
+                return PreparedCall(made)
             await confirm_upgrades(self.client, made)
             await warn_of_rivals(self.client, made)
             named = named_signers(made, self._resolver.understood_rules)
             accounts = named or await _fetch_required_signers(self.client, made)
-            return PreparedCall(made, [], accounts, await self._resolver.keys(accounts, names, known_keys))
+            return PreparedCall(made, accounts, await self._resolver.keys(accounts, names, known_keys))
 
         with allow_stale_while_preparing():
             return await self._resolver.run(prepare, _account_texts(plain), to_sign=True)
@@ -378,10 +377,7 @@ class LedgerBase:
         return plain
 
     async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
-        async def build_all(names: Names) -> list[Operation]:
-            return [await self._build_operation(name, fields, names) for name, fields in plain]
-
-        made = await self._resolver.run(build_all, _account_texts(plain))
+        made = await self._resolver.run(partial(self._build_in_order, plain), _account_texts(plain))
         await warn_of_rivals(self.client, made)
         await self.client._prove_operations(made)  # The caller may sign them without this client.
         return made
@@ -437,12 +433,23 @@ class LedgerBase:
         await self._read_with_retry(lambda: cache.look_up(self.client, accounts))
         return {account: name for account in accounts if (name := cache.first_name_of(account))}
 
+    async def _build_in_order(self, plain: PlainCall, names: Names, *, is_draft: bool = True) -> list[Operation]:
+        """Build the operations of one transaction. An amendment builds on an earlier one of the same record."""
+        made: list[Operation] = []
+        for name, fields in plain:
+            if (kind := operation_kind(name)).amends:
+                given, known = await expand_references(self.client, names, name, fields)
+                made.append(await build_amendment(self.client, kind, given, known, os.urandom(16), earlier=made))
+            else:
+                made.append(await self._build_operation(name, fields, names))
+        return await with_expected_terms(self.client, made, is_draft=is_draft)
+
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
         if names_booking(name, plain):
             from p2pledger.client.api.affirming import build_affirmation
 
             return await build_affirmation(self.client, names, plain)
-        plan, say, salt = lookup_plan(name), self._log_units_warning, os.urandom(16)
+        plan, say, salt = lookup_plan(name), ignore_note, os.urandom(16)
         operation = try_parse_operation(name, plain, names, say, salt) if plan.is_self_contained else None
         if operation is None:
             plain, names = await expand_references(self.client, names, name, plain)
@@ -451,17 +458,7 @@ class LedgerBase:
             )
         if plan.name in ("instruct", "correct_instruction"):
             return await SideDefaults().apply(self.client, operation, plain)
-        if plan.name in AMENDING_OPERATIONS:
-            return await with_current_terms(self.client, operation, plain)
         return operation
-
-    def _log_units_warning(self, note: str) -> None:
-        """Log the note as a warning if it says that a plain integer was read as smallest units.
-
-        Unlike ``warnings``, logging cannot break an existing application.
-        """
-        if SMALLEST_UNITS_NOTE in note:
-            logging.getLogger("p2pledger").warning("%s", note)
 
     @checks_arguments
     async def holdings(

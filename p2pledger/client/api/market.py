@@ -9,11 +9,12 @@ from collections.abc import Callable
 from inspect import Parameter, Signature, getdoc, signature
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
-from p2pledger.client.api.amendments import note_on_omitted_terms
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.notation.descriptions import describe_expected, suggest_closest
+from p2pledger.primitives.notation.meanings import note_on_omitted_terms
 from p2pledger.primitives.notation.operations import is_optional_field
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
+from p2pledger.primitives.schema.amendments import stated_fields
 
 if TYPE_CHECKING:
     from p2pledger.client.api.generated.operations import Operations
@@ -31,7 +32,6 @@ IMPLIED_FIELDS: Final = {
     "halt_book": ("", "by"),
     "instruct": ("", "origin tolerance leg_count"),
     "set_book_phase": ("", "by"),
-    "set_calendar": ("zone", "utc_offset"),
 }
 """The required fields that a ``Ledger`` can fill in, by operation.
 
@@ -72,14 +72,15 @@ class Market(Operations[_T]):
         def operation(*, once: str = NO_KEY, timeout_s: float = 60.0, **fields: Any) -> _T:
             return do(name, once=once, timeout_s=timeout_s, **fields)
 
-        told = [f"{field.name}: {describe_expected(field)}" for field in kind.form]
+        form = stated_fields(kind)
+        told = [f"{field.name}: {describe_expected(field)}" for field in form]
         if name == OPERATION_WITH_ZONE:
             told.append("zone: a place such as Europe/Berlin, in place of utc_offset and offset_changes")
         told += [f"{field}: {text}" for field, text in EXTRA_FIELDS.get(name, {}).items()]
         operation.__name__ = operation.__qualname__ = name
-        operation.__doc__ = "\n\n".join(filter(None, [getdoc(kind), note_on_omitted_terms(name), "\n".join(told)]))
+        operation.__doc__ = "\n\n".join(filter(None, [getdoc(kind), note_on_omitted_terms(kind), "\n".join(told)]))
         implied = IMPLIED_FIELDS.get(name, ("", ""))[1].split()
-        is_optional = {field.name: is_optional_field(kind, field) or field.name in implied for field in kind.form}
+        is_optional = {field.name: is_optional_field(kind, field) or field.name in implied for field in form}
         is_optional |= dict.fromkeys(EXTRA_FIELDS.get(name, ()), True)
         fields = [
             Parameter(field, Parameter.KEYWORD_ONLY, default=None if optional else Parameter.empty)

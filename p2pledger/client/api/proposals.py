@@ -5,21 +5,24 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.amendments import build_amendment
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.market.changes import CHANGES, AdmitMember, Change, change_name, decode_change
+from p2pledger.primitives.market.changes import CHANGES, AdmitMember, Change, SetBylaw, change_name, decode_change
 from p2pledger.primitives.market.governance import NO_CHANGE, Decree, Option, Propose
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.descriptions import defaults_of, suggest_closest
 from p2pledger.primitives.notation.operations import Names, PlainValue, format_fields, parse_field, parse_operation
 from p2pledger.primitives.schema.forms import Record, schema_of
-from p2pledger.primitives.text.amounts import units_without_asset
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.primitives.text.typed_text import normalise_characters
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
 
 __all__ = ["ProposalFile", "change_text", "option_names"]
 
@@ -53,16 +56,19 @@ class ProposalFile:
             str(path),
         )
 
-    def proposal(self, by: bytes, salt: bytes, names: Names) -> Propose:
-        """Build the operation that submits the proposal. Raises InvalidInput, naming the option, change and field."""
+    async def proposal(self, client: Client, by: bytes, salt: bytes, names: Names) -> Propose:
+        """Build the operation that submits the proposal. Raises InvalidInput, naming the option, change and field.
+
+        A change that amends a record keeps the present terms that it does not name.
+        """
         try:
             TomlTable(self.tables, code=_ERROR_CODE).check_keys(("title", "height", "change", "option"))
             if ("change" in self.tables) == ("option" in self.tables):
                 raise InvalidInput("a proposal has either [[change]] or [[option]] tables", code=_ERROR_CODE)
             if "change" in self.tables:
-                options = [{"name": "yes", "changes": _parse_changes(self.tables, names)}]
+                options = [{"name": "yes", "changes": await _parse_changes(client, self.tables, names)}]
             else:
-                options = [_parse_option(table, names) for table in _read_tables(self.tables, "option")]
+                options = [await _parse_option(client, table, names) for table in _read_tables(self.tables, "option")]
             given = {key: self.tables[key] for key in ("title", "height") if key in self.tables}
             made = parse_operation("propose", {"by": by, "options": options, **given}, names, salt)
         except InvalidInput as error:
@@ -70,8 +76,8 @@ class ProposalFile:
         assert isinstance(made, Propose), "an operation is made by its name"
         return made
 
-    def decree(self, by: bytes, salt: bytes, names: Names) -> Decree:
-        made = self.proposal(by, salt, names)
+    async def decree(self, client: Client, by: bytes, salt: bytes, names: Names) -> Decree:
+        made = await self.proposal(client, by, salt, names)
         if made.height or made.options[1:]:
             raise InvalidInput("a decree cannot have options or a height", where=self.where, code=_ERROR_CODE)
         return Decree(by, salt, made.title, made.options[0].changes)
@@ -90,29 +96,29 @@ def _read_tables(around: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
     return tables
 
 
-def _parse_option(table: Mapping[str, Any], names: Names) -> dict[str, PlainValue]:
+async def _parse_option(client: Client, table: Mapping[str, Any], names: Names) -> dict[str, PlainValue]:
     name = table.get("name")
     try:
         TomlTable(table, code=_ERROR_CODE).check_keys(("name", "change"))
-        return {"changes": _parse_changes(table, names), **({} if name is None else {"name": name})}
+        return {"changes": await _parse_changes(client, table, names), **({} if name is None else {"name": name})}
     except InvalidInput as error:
         raise _add_error_location(f"option {name!r}", error) from None
 
 
-def _parse_changes(around: Mapping[str, Any], names: Names) -> list[bytes]:
-    changes = []
+async def _parse_changes(client: Client, around: Mapping[str, Any], names: Names) -> list[bytes]:
+    changes: list[Change] = []
     for number, table in enumerate(_read_tables(around, "change"), start=1):
         try:
-            change = _parse_change(table, names)
+            change = await _parse_change(client, table, names, changes)
         except InvalidInput as error:
             raise _add_error_location(f"change {number}", error) from None
         if isinstance(change, AdmitMember):  # Later changes may name it.
             names = names.with_party(change.name, genesis_account_id(change.name))
-        changes.append(change.encode())
-    return changes
+        changes.append(change)
+    return [change.encode() for change in changes]
 
 
-def _parse_change(table: Mapping[str, Any], names: Names) -> Change:
+async def _parse_change(client: Client, table: Mapping[str, Any], names: Names, earlier: Sequence[Change]) -> Change:
     name = str(table.get("do", "")).strip().replace("-", "_")
     if name not in _CHANGES_BY_NAME:
         what = f"{name!r} is not a known change" if name else "field 'do' is missing"
@@ -122,8 +128,12 @@ def _parse_change(table: Mapping[str, Any], names: Names) -> Change:
             code=_ERROR_CODE,
         )
     fields = {key: value for key, value in table.items() if key != "do"}
-    change: Change = parse_field(Record(name, _CHANGES_BY_NAME[name]), fields, names)
-    units_without_asset(getattr(change, "most_amount", 0), lambda note: names.say(f"most_amount: {note}"))
+    kind = _CHANGES_BY_NAME[name]
+    if kind.amends:
+        return await build_amendment(client, kind, fields, names, earlier=earlier)
+    if kind is SetBylaw and "text" not in fields:
+        raise InvalidInput("field text is missing", hint='To delete the bylaw, write text = ""', code="missing_field")
+    change: Change = parse_field(Record(name, kind), fields, names)
     return change
 
 
@@ -142,6 +152,7 @@ def change_text(data: bytes, names: Names) -> str:
     except PeerFault:
         return "a malformed change, which the ledger will refuse"
     kind = plain.pop("do")
+    plain.pop("replaced_digest", None)
     change = decode_change(data)
     for key, default in defaults_of(type(change)).items():
         if type(default) is int and default == getattr(change, key) == 0:  # An optional number that was omitted.

@@ -33,7 +33,6 @@ from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.parser import single_value_parser
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.text.typed_text import NoteCallback
 
 _OF_LEG: Final = {
     "seller": "giver",
@@ -76,8 +75,8 @@ _ROWS_AT_ONCE: Final = 1_024
 class SideTable:
     """Raises InvalidInput, naming the row, for anything that cannot become a signed side."""
 
-    def __init__(self, columns: Mapping[str, list[Any]], client: Client, resolver: Resolver, say: NoteCallback) -> None:
-        self._client, self._resolver, self._say = client, resolver, say
+    def __init__(self, columns: Mapping[str, list[Any]], client: Client, resolver: Resolver) -> None:
+        self._client, self._resolver = client, resolver
         self.count = max(map(len, columns.values()), default=0)
         for name in columns:
             if name not in _COLUMNS:
@@ -109,7 +108,7 @@ class SideTable:
 
     async def _prepare(self, names: Names) -> None:
         names = await names_with_accounts(self._client, names, [x for x in self._texts if is_prefix(x.strip())])
-        names = replace(names, say=self._say, whole_units=True)
+        names = replace(names, whole_units=True)
         parsers = {name: _column_parser(name, names) for name in self._cells}
         values: dict[str, list[Any]] = {name: [] for name in _COLUMNS}
         self._values = values

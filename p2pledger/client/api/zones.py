@@ -120,19 +120,10 @@ def load_zone(name: str) -> ZoneInfo:
 def with_offsets(operation: str, fields: Mapping[str, Any], since_ms: int) -> tuple[dict[str, Any], str]:
     """Replace the ``zone`` field of *set_calendar* by its offsets. Return the fields and a note for the user.
 
-    Without a zone the fields are unchanged and the note is empty. Raises InvalidInput if there is no offset either.
+    Without a zone the fields are unchanged and the note is empty.
     """
     given = dict(fields)
-    if operation.replace("-", "_") != OPERATION_WITH_ZONE:
-        return given, ""
-    if "zone" not in given:
-        if "utc_offset" not in given:
-            raise InvalidInput(
-                "neither a zone nor an offset from UTC is given",
-                where=OPERATION_WITH_ZONE,
-                hint="A zone is a place such as Europe/Berlin, an offset +08:00",
-                code="missing_field",
-            )
+    if operation.replace("-", "_") != OPERATION_WITH_ZONE or "zone" not in given:
         return given, ""
     for name in ("utc_offset", "offset_changes"):
         if name in given:
@@ -144,10 +135,7 @@ def with_offsets(operation: str, fields: Mapping[str, Any], since_ms: int) -> tu
             )
     found = offsets_of(str(given.pop("zone")), since_ms)
     given["utc_offset"] = offset_text(found.utc_offset)
-    if found.changes:
-        given["offset_changes"] = [
-            f"{time_text(change.time_ms)} {offset_text(change.utc_offset)}" for change in found.changes
-        ]
+    given["offset_changes"] = [f"{time_text(each.time_ms)} {offset_text(each.utc_offset)}" for each in found.changes]
     return given, str(found)
 
 

@@ -14,7 +14,7 @@ import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import MISSING, asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -24,8 +24,10 @@ import trio
 from p2pledger.client.access.consortium import suggest_name
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.access.remote import decimals_of
+from p2pledger.client.api.amendments import build_amendment
 from p2pledger.client.api.book_names import with_trading_fields
 from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.subscribing import convert_quantities
 from p2pledger.client.api.zones import OPERATION_WITH_ZONE, with_offsets
 from p2pledger.cluster.local import Cluster
@@ -45,13 +47,15 @@ from p2pledger.primitives.names import asset_id, asset_text, genesis_account_id,
 from p2pledger.primitives.notation.operations import (
     OPERATIONS_BY_NAME,
     Names,
+    is_optional_field,
     operation_kind,
     parse_operation,
     referenced_assets,
 )
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message, refusing_rule_name
-from p2pledger.primitives.schema.forms import Blob, Field, ListOf, Operation, Salt, Text, operation_name
-from p2pledger.primitives.text.amounts import amount_text, parse_amount, parse_units_or_amount
+from p2pledger.primitives.schema.amendments import stated_fields
+from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.text.amounts import amount_text, parse_amount, parse_explicit_amount
 
 __all__ = ["PlayReport", "StepReport", "operation_fields", "play", "played"]
 
@@ -141,22 +145,9 @@ def operation_fields() -> dict[str, list[tuple[str, bool]]]:
     """Return, for each operation that a step may name, its fields as (name, whether it is optional)."""
     known = {}
     for name, kind in OPERATIONS_BY_NAME.items():
-        defaults = {item.name for item in fields(kind) if item.default is not MISSING}
-        known[name] = [(item.name, item.name in defaults or _may_be_absent(item)) for item in kind.form]
-    known[OPERATION_WITH_ZONE] = [
-        (item, may_lack or item == "utc_offset") for item, may_lack in known[OPERATION_WITH_ZONE]
-    ] + [("zone", True)]
+        known[name] = [(item.name, is_optional_field(kind, item)) for item in stated_fields(kind)]
+    known[OPERATION_WITH_ZONE].append(("zone", True))
     return known
-
-
-def _may_be_absent(item: Field) -> bool:
-    """Return whether a field may be left out.
-
-    As in ``notation/operations.py``, that holds for salts, optional fields and those that may be empty.
-    """
-    if isinstance(item, Salt) or getattr(item, "optional", False):
-        return True
-    return isinstance(item, Text | ListOf | Blob) and item.least == 0
 
 
 async def play(scenario: Scenario, view: View, *, directory: Path | None = None, explorer: bool = False) -> PlayReport:
@@ -289,13 +280,18 @@ class _Player:
 
     async def _act(self, step: Step, act: Act) -> tuple[str, str, int, bool, str, str]:
         client = await self._client(act.by)
-        operations = []
+        operations: list[Operation] = []
         for number, call in enumerate(act.calls):
             given, _ = with_offsets(call.operation, self._expanded(call.fields), self._now_ms)
             names = await self._names(client, call.operation, given)
             given = await with_trading_fields(client, names, call.operation, given)
             given = await convert_quantities(client, call.operation, given)
-            operations.append(parse_operation(call.operation, given, names, self._salt(f"{step.number}.{number}")))
+            kind, salt = operation_kind(call.operation), self._salt(f"{step.number}.{number}")
+            if kind.amends:
+                operations.append(await build_amendment(client, kind, given, names, salt, earlier=operations))
+            else:
+                operations.append(parse_operation(call.operation, given, names, salt))
+        operations = await with_expected_terms(client, operations, is_draft=False)
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)
         begun = time.monotonic()
@@ -475,7 +471,7 @@ class _Player:
         amount = 0
         if "amount" in of:
             decimals = (await decimals_of(client, [asset]))[asset] if asset else 0
-            amount = parse_units_or_amount(of["amount"], decimals, of.get("asset", ""))
+            amount = parse_explicit_amount(of["amount"], decimals, of.get("asset", ""))
         decision = (await client.explain(self._account(of["who"]), code, asset, amount)).statement
         return {"allowed": "yes" if decision.is_allowed else "no", "rule": decision.rule}
 

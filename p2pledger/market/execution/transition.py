@@ -60,6 +60,7 @@ from p2pledger.engine.ledger.rules_in_force import require_known_version
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import run_due
 from p2pledger.market.catalogue import CATALOGUE, RULES
+from p2pledger.market.conditions.amendments import apply_guarded
 from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.membership import require_may_sign
 from p2pledger.market.conditions.parameter_changes import block_gas
@@ -99,6 +100,7 @@ from p2pledger.market.gas import GAS_PER_WORK, GasBudget
 from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
+from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.market.rule import BlockContext, Refused, WorkMeter, require_account
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.applications.isolation import STACK_LEVELS, call_with_stack
@@ -118,6 +120,8 @@ from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.schema.amendments import is_guarded
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
 
@@ -590,7 +594,7 @@ def _execute_operations(
                 taken = budget.take(books, operation, taken, block.rules_version)
             try:
                 told_before = len(books.report_entries)
-                RULES[type(operation)].execute(books, operation, block)
+                _execute_rule(books, operation, block)
                 reserve_returned(books, block, books.report_entries[told_before:])
             except Exception as error:
                 if isinstance(error, Refused) or is_rule_fault(error):
@@ -606,6 +610,14 @@ def _execute_operations(
         return _refusal_at(len(signed.transaction.operations) - 1, refusal, block)
     books.encode_rows()
     return Reason.OK, 0, ""
+
+
+def _execute_rule(books: Books, operation: Operation, block: BlockContext) -> None:
+    rule = RULES[type(operation)]
+    if operation.amends and is_guarded(operation):
+        apply_guarded(books, operation, PRESENT_TERMS, lambda terms: rule.execute(books, terms, block))
+    else:
+        rule.execute(books, operation, block)
 
 
 def _refusal_at(index: int, refusal: Refused, block: BlockContext) -> tuple[Reason, int, str]:

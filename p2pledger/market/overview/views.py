@@ -20,6 +20,7 @@ from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS
 from p2pledger.market.overview import (
     amendments,
     directory,
+    expected_terms,
     holdings,
     identifiers,
     open_trades,
@@ -37,7 +38,7 @@ from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
-from p2pledger.primitives.responses.amendments import MAX_OPERATION_BYTES
+from p2pledger.primitives.responses.amendments import MAX_QUERY_BYTES
 from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES
 from p2pledger.primitives.responses.views import MAX_RESPONSE_BYTES, pack
 from p2pledger.primitives.schema.fields import (
@@ -91,7 +92,8 @@ _ALL: Final = (
     View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
     View("record_summaries", summaries.record_summaries, (summaries.RECORDS,), Tells.OWN),
     View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
-    View("present_terms", amendments.present_terms, (Blob("amendment", 1, MAX_OPERATION_BYTES),), Tells.OWN),
+    View("amended_terms", amendments.amended_terms, amendments.ARGUMENTS, Tells.OWN),
+    View("expected_terms", expected_terms.expected_terms, (Blob("operation", 1, MAX_QUERY_BYTES),), Tells.OWN),
     *(each for feature in FEATURES for each in feature.views),
 )
 

@@ -141,6 +141,7 @@ enum {
     GATE_PASSED_TURNS = 9,
     GATE_APPLICATIONS = 9,
     GATE_MESSAGE_DEFINITIONS = 9,
+    GATE_GUARDED_AMENDMENTS = 10,
 };
 
 /* Operations. */

@@ -232,7 +232,18 @@ static const struct field FIELDS_26_0[] = {
     {FIELD_NUMBER, 0, 1, 2160},
     {FIELD_SWITCH, 0, 0, 0},
 };
-static const struct schema SCHEMAS_26[] = {{FIELDS_26_0, 4, 5, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_26_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 8},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 8},
+    {FIELD_NUMBER, 0, 1, 2160},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_26[] = {{FIELDS_26_0, 4, 5, 0}, {FIELDS_26_1, 10, 7, 2}, {NULL, 0, 0, 0}};
 
 /* start_recovery */
 static const struct field FIELDS_27_0[] = {
@@ -283,7 +294,19 @@ static const struct field FIELDS_32_1[] = {
     {FIELD_ASCENDING_LIST, 1, 1, 10},
         {FIELD_NUMBER, 0, 0, 10},
 };
-static const struct schema SCHEMAS_32[] = {{FIELDS_32_0, 1, 6, 0}, {FIELDS_32_1, 4, 6, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_32_2[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 200},
+    {FIELD_TEXT, 0, 0, 20},
+    {FIELD_TEXT, 0, 2, 2},
+    {FIELD_ASCENDING_LIST, 1, 1, 10},
+        {FIELD_NUMBER, 0, 0, 10},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_32[] = {{FIELDS_32_0, 1, 6, 0}, {FIELDS_32_1, 4, 6, 0}, {FIELDS_32_2, 10, 8, 2}, {NULL, 0, 0, 0}};
 
 /* register_account */
 static const struct field FIELDS_33_0[] = {
@@ -321,7 +344,24 @@ static const struct field FIELDS_35_0[] = {
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_35[] = {{FIELDS_35_0, 1, 11, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_35_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 32},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_NUMBER, 0, 0, 10},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_ASCENDING_LIST, 1, 1, 64},
+        {FIELD_NUMBER, 0, 1, 65535},
+    {FIELD_TEXT, 0, 0, 6},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 4},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_35[] = {{FIELDS_35_0, 1, 11, 0}, {FIELDS_35_1, 10, 13, 2}, {NULL, 0, 0, 0}};
 
 /* drop_permission */
 static const struct field FIELDS_36_0[] = {
@@ -346,7 +386,25 @@ static const struct field FIELDS_37_0[] = {
     {FIELD_LIST, 1, 0, 16},
         {FIELD_BYTES, 0, 32, 32},
 };
-static const struct schema SCHEMAS_37[] = {{FIELDS_37_0, 1, 12, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_37_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_TEXT, 0, 6, 6},
+    {FIELD_TEXT, 0, 0, 4},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_TEXT, 0, 3, 3},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 1, 64},
+    {FIELD_LIST, 1, 0, 16},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_37[] = {{FIELDS_37_0, 1, 12, 0}, {FIELDS_37_1, 10, 14, 2}, {NULL, 0, 0, 0}};
 
 /* set_status */
 static const struct field FIELDS_38_0[] = {
@@ -386,7 +444,22 @@ static const struct field FIELDS_41_0[] = {
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_NUMBER, 0, 0, 1000000},
 };
-static const struct schema SCHEMAS_41[] = {{FIELDS_41_0, 1, 7, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_41_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_ASCENDING_LIST, 1, 0, 8},
+        {FIELD_TEXT, 0, 1, 16},
+    {FIELD_ASCENDING_LIST, 1, 0, 8},
+        {FIELD_TEXT, 0, 1, 16},
+    {FIELD_ASCENDING_LIST, 1, 0, 256},
+        {FIELD_TEXT, 0, 2, 2},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 1000000},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_41[] = {{FIELDS_41_0, 1, 7, 0}, {FIELDS_41_1, 10, 9, 2}, {NULL, 0, 0, 0}};
 
 /* trust_issuer */
 static const struct field FIELDS_42_0[] = {
@@ -405,7 +478,17 @@ static const struct field FIELDS_43_0[] = {
     {FIELD_TEXT, 0, 0, 64},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_43[] = {{FIELDS_43_0, 1, 5, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_43_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_TEXT, 0, 0, 64},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_43[] = {{FIELDS_43_0, 1, 5, 0}, {FIELDS_43_1, 10, 7, 2}, {NULL, 0, 0, 0}};
 
 /* revoke_claim */
 static const struct field FIELDS_44_0[] = {
@@ -739,7 +822,39 @@ static const struct field FIELDS_60_4[] = {
             {FIELD_BYTES, 0, 16, 16},
             {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_60[] = {{FIELDS_60_0, 1, 9, 0}, {FIELDS_60_1, 4, 9, 0}, {FIELDS_60_2, 4, 12, 3}, {FIELDS_60_3, 7, 13, 1}, {FIELDS_60_4, 8, 14, 1}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_60_5[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_NUMBER, 0, 0, 2880},
+    {FIELD_ASCENDING_LIST, 1, 0, 6},
+        {FIELD_NUMBER, 0, 0, 6},
+    {FIELD_ASCENDING_LIST, 1, 0, 4096},
+        {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 1439},
+    {FIELD_NUMBER, 0, 0, 1440},
+    {FIELD_NUMBER, 0, 0, 1439},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_ASCENDING_LIST, 1, 0, 1024},
+        {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_ASCENDING_LIST, 4, 0, 1024},
+        {FIELD_RECORD, 0, 0, 3},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 0, 1439},
+            {FIELD_NUMBER, 0, 0, 1440},
+    {FIELD_ASCENDING_LIST, 3, 0, 256},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 0, 2880},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_ASCENDING_LIST, 3, 0, 64},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_60[] = {{FIELDS_60_0, 1, 9, 0}, {FIELDS_60_1, 4, 9, 0}, {FIELDS_60_2, 4, 12, 3}, {FIELDS_60_3, 7, 13, 1}, {FIELDS_60_4, 8, 14, 1}, {FIELDS_60_5, 10, 16, 2}, {NULL, 0, 0, 0}};
 
 /* authorise_venue */
 static const struct field FIELDS_61_0[] = {
@@ -776,7 +891,19 @@ static const struct field FIELDS_65_0[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_65[] = {{FIELDS_65_0, 1, 7, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_65_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_65[] = {{FIELDS_65_0, 1, 7, 0}, {FIELDS_65_1, 10, 9, 2}, {NULL, 0, 0, 0}};
 
 /* attest */
 static const struct field FIELDS_66_0[] = {
@@ -828,7 +955,17 @@ static const struct field FIELDS_70_1[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_NUMBER, 0, 0, 1},
 };
-static const struct schema SCHEMAS_70[] = {{FIELDS_70_0, 1, 4, 0}, {FIELDS_70_1, 4, 5, 1}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_70_2[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_70[] = {{FIELDS_70_0, 1, 4, 0}, {FIELDS_70_1, 4, 5, 1}, {FIELDS_70_2, 10, 7, 2}, {NULL, 0, 0, 0}};
 
 /* set_payment_policy */
 static const struct field FIELDS_71_0[] = {
@@ -846,7 +983,17 @@ static const struct field FIELDS_72_0[] = {
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_72[] = {{FIELDS_72_0, 1, 5, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_72_1[] = {
+    {FIELD_BYTES, 0, 4, 4},
+    {FIELD_BYTES, 0, 4, 4},
+    {FIELD_BYTES, 0, 12, 12},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_72[] = {{FIELDS_72_0, 1, 5, 0}, {FIELDS_72_1, 10, 7, 2}, {NULL, 0, 0, 0}};
 
 /* end_link */
 static const struct field FIELDS_73_0[] = {
@@ -993,7 +1140,27 @@ static const struct field FIELDS_85_1[] = {
     {FIELD_NUMBER, 0, 0, 100000},
     {FIELD_NUMBER, 0, 0, 4294967295u},
 };
-static const struct schema SCHEMAS_85[] = {{FIELDS_85_0, 4, 15, 0}, {FIELDS_85_1, 5, 15, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_85_2[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 5},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 100000},
+    {FIELD_NUMBER, 0, 0, 100000},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_85[] = {{FIELDS_85_0, 4, 15, 0}, {FIELDS_85_1, 5, 15, 0}, {FIELDS_85_2, 10, 17, 2}, {NULL, 0, 0, 0}};
 
 /* withdraw_action */
 static const struct field FIELDS_86_0[] = {
@@ -1083,7 +1250,21 @@ static const struct field FIELDS_94_0[] = {
         {FIELD_BYTES, 0, 32, 32},
     {FIELD_NUMBER, 0, 0, 10000},
 };
-static const struct schema SCHEMAS_94[] = {{FIELDS_94_0, 4, 8, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_94_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 1, 4096},
+    {FIELD_NUMBER, 0, 1, 30},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_LIST, 1, 0, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 10000},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_94[] = {{FIELDS_94_0, 4, 8, 0}, {FIELDS_94_1, 10, 10, 2}, {NULL, 0, 0, 0}};
 
 /* agree_margin */
 static const struct field FIELDS_95_0[] = {
@@ -1109,7 +1290,22 @@ static const struct field FIELDS_95_1[] = {
             {FIELD_NUMBER, 0, 0, 20000000000u},
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
 };
-static const struct schema SCHEMAS_95[] = {{FIELDS_95_0, 4, 6, 0}, {FIELDS_95_1, 9, 7, 1}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_95_2[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 64},
+    {FIELD_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_95[] = {{FIELDS_95_0, 4, 6, 0}, {FIELDS_95_1, 9, 7, 1}, {FIELDS_95_2, 10, 9, 2}, {NULL, 0, 0, 0}};
 
 /* set_netting */
 static const struct field FIELDS_96_0[] = {
@@ -1128,7 +1324,26 @@ static const struct field FIELDS_96_0[] = {
         {FIELD_BYTES, 0, 32, 32},
     {FIELD_NUMBER, 0, 0, 10000},
 };
-static const struct schema SCHEMAS_96[] = {{FIELDS_96_0, 4, 9, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_96_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_ASCENDING_LIST, 1, 0, 96},
+        {FIELD_NUMBER, 0, 0, 1439},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_LIST, 1, 0, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 10000},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_96[] = {{FIELDS_96_0, 4, 9, 0}, {FIELDS_96_1, 10, 11, 2}, {NULL, 0, 0, 0}};
 
 /* join_market */
 static const struct field FIELDS_97_0[] = {
@@ -1138,7 +1353,17 @@ static const struct field FIELDS_97_0[] = {
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_NUMBER, 0, 1, 4294967295u},
 };
-static const struct schema SCHEMAS_97[] = {{FIELDS_97_0, 4, 5, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_97_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 4294967295u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_97[] = {{FIELDS_97_0, 4, 5, 0}, {FIELDS_97_1, 10, 7, 2}, {NULL, 0, 0, 0}};
 
 /* post_cover */
 static const struct field FIELDS_98_0[] = {
@@ -1197,7 +1422,27 @@ static const struct field FIELDS_104_0[] = {
     {FIELD_NUMBER, 0, 360, 365},
     {FIELD_TEXT, 0, 0, 16},
 };
-static const struct schema SCHEMAS_104[] = {{FIELDS_104_0, 4, 11, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_104_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 3, 1, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_LIST, 1, 1, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 10000},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 30},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 360, 365},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_104[] = {{FIELDS_104_0, 4, 11, 0}, {FIELDS_104_1, 10, 13, 2}, {NULL, 0, 0, 0}};
 
 /* open_repo */
 static const struct field FIELDS_105_0[] = {
@@ -1388,7 +1633,30 @@ static const struct field FIELDS_123_0[] = {
     {FIELD_NUMBER, 0, 0, 20},
     {FIELD_NUMBER, 0, 0, 1440},
 };
-static const struct schema SCHEMAS_123[] = {{FIELDS_123_0, 4, 10, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_123_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 1, 1, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 4, 1, 32},
+        {FIELD_RECORD, 0, 0, 3},
+            {FIELD_TEXT, 0, 1, 24},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+            {FIELD_TEXT, 0, 0, 6},
+    {FIELD_LIST, 3, 0, 1000},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_TEXT, 0, 0, 24},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 10000},
+    {FIELD_NUMBER, 0, 0, 20},
+    {FIELD_NUMBER, 0, 0, 1440},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_123[] = {{FIELDS_123_0, 4, 10, 0}, {FIELDS_123_1, 10, 12, 2}, {NULL, 0, 0, 0}};
 
 /* authorise_penalties */
 static const struct field FIELDS_124_0[] = {
@@ -1407,7 +1675,17 @@ static const struct field FIELDS_125_0[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_125[] = {{FIELDS_125_0, 4, 5, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_125_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_125[] = {{FIELDS_125_0, 4, 5, 0}, {FIELDS_125_1, 10, 7, 2}, {NULL, 0, 0, 0}};
 
 /* settle_part */
 static const struct field FIELDS_126_0[] = {
@@ -1539,7 +1817,18 @@ static const struct field FIELDS_140_0[] = {
     {FIELD_ASCENDING_LIST, 1, 0, 32},
         {FIELD_BYTES, 0, 32, 32},
 };
-static const struct schema SCHEMAS_140[] = {{FIELDS_140_0, 6, 4, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_140_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_ASCENDING_LIST, 1, 0, 32},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 32},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_140[] = {{FIELDS_140_0, 6, 4, 0}, {FIELDS_140_1, 10, 6, 2}, {NULL, 0, 0, 0}};
 
 /* append_entry */
 static const struct field FIELDS_141_0[] = {
@@ -1621,7 +1910,29 @@ static const struct field FIELDS_161_0[] = {
             {FIELD_NUMBER, 0, 0, 1439},
             {FIELD_NUMBER, 0, 0, 5},
 };
-static const struct schema SCHEMAS_161[] = {{FIELDS_161_0, 5, 14, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_161_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 1000000},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_ASCENDING_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_NUMBER, 0, 0, 1439},
+            {FIELD_NUMBER, 0, 0, 5},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_161[] = {{FIELDS_161_0, 5, 14, 0}, {FIELDS_161_1, 10, 16, 2}, {NULL, 0, 0, 0}};
 
 /* set_book_phase */
 static const struct field FIELDS_162_0[] = {
@@ -1946,7 +2257,34 @@ static const struct field FIELDS_190_0[] = {
     {FIELD_ASCENDING_LIST, 1, 0, 12},
         {FIELD_BYTES, 0, 32, 32},
 };
-static const struct schema SCHEMAS_190[] = {{FIELDS_190_0, 5, 19, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_190_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_ASCENDING_LIST, 1, 0, 128},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 12},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 12},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_NUMBER, 0, 1, 90},
+    {FIELD_NUMBER, 0, 1, 90},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_ASCENDING_LIST, 1, 0, 12},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_190[] = {{FIELDS_190_0, 5, 19, 0}, {FIELDS_190_1, 10, 21, 2}, {NULL, 0, 0, 0}};
 
 /* lift_restrictions */
 static const struct field FIELDS_191_0[] = {
@@ -2039,7 +2377,22 @@ static const struct field FIELDS_200_0[] = {
     {FIELD_TEXT, 0, 1, 24},
     {FIELD_TEXT, 0, 1, 24},
 };
-static const struct schema SCHEMAS_200[] = {{FIELDS_200_0, 5, 10, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_200_1[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 100},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 1, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 18446744073709551615u},
+    {FIELD_TEXT, 0, 1, 24},
+    {FIELD_TEXT, 0, 1, 24},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_200[] = {{FIELDS_200_0, 5, 10, 0}, {FIELDS_200_1, 10, 12, 2}, {NULL, 0, 0, 0}};
 
 /* set_option_pool */
 static const struct field FIELDS_201_0[] = {

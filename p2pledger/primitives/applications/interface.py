@@ -6,6 +6,7 @@ import decimal
 import inspect
 import typing
 from collections.abc import Callable, Mapping
+from decimal import Decimal
 from typing import Any, ClassVar, Final, NoReturn, TypeVar
 
 from p2pledger.primitives.applications.isolation import run_isolated
@@ -56,7 +57,9 @@ class Call:
 
     __slots__ = ("arguments", "method", "pay")
 
-    def __init__(self, method: str, /, *, pay: Mapping[str, int] | None = None, **arguments: object) -> None:
+    def __init__(
+        self, method: str, /, *, pay: Mapping[str, str | int | Decimal] | None = None, **arguments: object
+    ) -> None:
         self.method, self.pay, self.arguments = method, pay, arguments
 
 

@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import typing
 from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
 from types import NoneType, UnionType
 from typing import Any, Final
 
 from p2pledger.primitives.applications.values import MAX_INTEGER, MIN_INTEGER, Account
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.applications import MethodParameter
+from p2pledger.primitives.text.amounts import number_text, parse_amount, parse_explicit_amount
 
 _SCALARS: Final[Mapping[str, type]] = {"int": int, "bool": bool, "str": str, "bytes": bytes, "Account": Account}
 _OPTIONAL: Final = " | None"
@@ -59,14 +62,25 @@ def check_arguments(
     return checked
 
 
-def check_payments(pay: object) -> dict[str, int]:
-    """Return a call's ``pay``, which gives smallest units by asset. Raises InvalidInput ``bad_amount``."""
-    payments = {asset: convert_integer(units) for asset, units in pay.items()} if isinstance(pay, Mapping) else {}
-    is_valid = all(type(a) is str and type(units) is int and 0 <= units <= MAX_INTEGER for a, units in payments.items())
+def parse_payments(pay: object, decimals: Mapping[bytes, int]) -> dict[str, int]:
+    """Return the smallest units of a call's ``pay``, by asset. Raises InvalidInput ``bad_amount`` or ``unknown_asset``.
+
+    A text or a Decimal counts whole units. An integer is refused for an asset with decimals, because an application's
+    own integers count smallest units.
+    """
+    amounts = {asset: convert_integer(amount) for asset, amount in pay.items()} if isinstance(pay, Mapping) else {}
+    is_valid = all(type(asset) is str and type(amount) in (str, int, Decimal) for asset, amount in amounts.items())
     if not is_valid or not (pay is None or isinstance(pay, Mapping)):
-        hint = "Give whole smallest units by asset, such as {'EUR@BANK': 25}"
+        hint = "Give a decimal text for each asset, such as {'EUR@BANK': '6.50'}"
         raise InvalidInput(f"{pay!r:.80} is not a payment", hint=hint, code="bad_amount")
-    return {asset: units for asset, units in payments.items() if units}
+    payments = {}
+    for asset, amount in amounts.items():
+        if (places := decimals.get(asset_id(asset))) is None:
+            raise InvalidInput(f"there is no asset {asset}", code="unknown_asset")
+        parse = parse_explicit_amount if type(amount) is int else parse_amount
+        if units := parse(number_text(amount), places, asset):
+            payments[asset] = units
+    return payments
 
 
 def _check_value(

@@ -10,10 +10,11 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import Operation, within
-from p2pledger.primitives.schema.properties import SERVICING_ARTICLE, Command, Work
+from p2pledger.primitives.schema.properties import SERVICING_ARTICLE, Amends, Command, Work
 from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = [
@@ -65,7 +66,7 @@ class Rounding(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class AnnounceAction(Operation):
-    """Announces a payment to the holders of an asset. The same salt replaces an earlier announcement. Signed by the
+    """Announces a payment to the holders of an asset. The same salt corrects an earlier announcement. Signed by the
     issuer and the asset's depository.
 
     A holder gets ``amount`` for each ``per`` units held at the end of the record date. With a rate, ``amount`` is the
@@ -79,6 +80,7 @@ class AnnounceAction(Operation):
     command = Command("asset action announce", "Announce or correct a corporate action.", after="list")
     winds_down = True
     retires_as = "action"
+    amends = Amends(key=("by", "salt"), depends=(("amount", "money"),))
 
     by: Account
     """The issuer's account that funds the action."""
@@ -98,7 +100,7 @@ class AnnounceAction(Operation):
     payment_day: Day
     """The payment date: a business day after the record date."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar that fixes the end of the record date and the payment time. Omit it for UTC."""
+    """The calendar that fixes the end of the record date and the payment time. Empty for UTC."""
     rounding: Rounding = Rounding.DOWN
     """How payments are rounded to the money's smallest unit."""
     rate: Rate = NO_RATE
@@ -108,7 +110,9 @@ class AnnounceAction(Operation):
     year_days: Annotated[int, within(0, 100_000)] = 0
     """The denominator of the day count fraction. 0 pays ``amount`` as given, and ignores the rate."""
     ex_day: Day = 0
-    """The ex-date of a dividend: buyers from this day on do not get it. Omit it for the day after the record date."""
+    """The ex-date of a dividend: buyers from this day on do not get it. 0 is the day after the record date."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
     @property
     def id(self) -> bytes:
@@ -164,6 +168,7 @@ class ServiceBond(Operation):
     command = Command("tx raw service-bond", "See 'contract service'.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True
+    amends = Amends(key=("asset",), own=("by",))
 
     by: Account
     """The issuer's account from which payments are drawn."""
@@ -181,6 +186,8 @@ class ServiceBond(Operation):
     """The sources of rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
     """The number of days after its date for which a published value stays valid."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 ACTION_OPERATIONS: Final = (AnnounceAction, WithdrawAction, FundAction, ServiceBond)

@@ -14,6 +14,7 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import (
     Account,
     Amount,
@@ -25,7 +26,7 @@ from p2pledger.primitives.schema.field_types import (
     Weekday,
 )
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, SchemaRecord, limit_raised, since, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role
 from p2pledger.primitives.text.dates import NO_OFFSET
 
 __all__ = [
@@ -106,6 +107,7 @@ class SetCalendar(Operation):
     rules_version: ClassVar[int] = 1
     article = _CALENDARS_ARTICLE
     command = Command("market calendar set", "Create or replace a calendar.")
+    amends = Amends(key=("name",), own=("by",), depends=(("offset_changes", "utc_offset"),))
 
     by: Account
     """An operator, a depository or a venue. Only its creator can replace a calendar."""
@@ -114,7 +116,7 @@ class SetCalendar(Operation):
     utc_offset: UtcOffset
     """The market's offset from UTC, until the first of the ``offset_changes``. Required without a time zone."""
     weekend: Annotated[tuple[Weekday, ...], within(0, 6), ASCENDING]
-    """The weekdays without business. Omit them for a market that opens every day."""
+    """The weekdays without business. Empty for a market that opens every day."""
     holidays: Annotated[tuple[_Holiday, ...], within(0, 4096), limit_raised(1024, 4), ASCENDING]
     """Other dates without business."""
     opening_minute: TimeOfDay
@@ -135,6 +137,8 @@ class SetCalendar(Operation):
     """Whether a due trade settles as soon as it is matched and covered, from the opening to the cut-off."""
     cash_tolerances: Annotated[tuple[CashTolerance, ...], within(0, 64), ASCENDING, since(8)] = ()
     """The cash tolerance for each money, which clients give to new sides that state none."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

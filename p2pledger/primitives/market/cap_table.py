@@ -11,9 +11,10 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.vesting import MAX_CONDITIONS, Allocation, VestingCondition
 from p2pledger.primitives.schema import fields as f
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Price
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, since, within, zero_is
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 
 MAX_CLASSES: Final = 32
 MAX_POOLS: Final = 32
@@ -114,6 +115,7 @@ class SetShareClass(Operation):
     rules_version: ClassVar[int] = 5
     article = _CAP_TABLES_ARTICLE
     command = Command("captable class", "Make a security a share class, or change its terms.", after="export")
+    amends = Amends(key=("asset",))
 
     asset: AssetName
     name: Annotated[str, within(1, 100)]
@@ -134,6 +136,8 @@ class SetShareClass(Operation):
     """The votes of one share, as a decimal number. It is only recorded."""
     seniority: Annotated[str, within(1, 24)] = "1"
     """The rank in a liquidation, as a decimal number; higher classes are repaid first. It is only recorded."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,6 +232,7 @@ class ExerciseOptions(Operation):
     rules_version: ClassVar[int] = 5
     article = ArticleTerms(4, "holders exercise their options")
     command = Command("captable exercise", "Exercise vested options.")
+    expects = ("price",)
     work = Work(15_000)
 
     asset: AssetName
@@ -236,7 +241,7 @@ class ExerciseOptions(Operation):
     quantity: Amount
     """The number of shares."""
     price: Price = 0
-    """The exercise price that the holder expects; if given, it is checked. A split changes the price."""
+    """The exercise price that the holder expects, which a split changes. Clients fill in the present one."""
     money: Annotated[AssetName, OPTIONAL] = b""
     """The money to pay in, if it is another money of the grant's currency. The issuer must then sign too."""
 

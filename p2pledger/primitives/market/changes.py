@@ -20,6 +20,7 @@ from p2pledger.primitives.market.cross_ledger import TradeVote
 from p2pledger.primitives.market.governance import MAX_CHANGE_BYTES, Propose
 from p2pledger.primitives.market.parties import Effect, RoleNumber
 from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import (
     Account,
     Amount,
@@ -35,6 +36,7 @@ from p2pledger.primitives.schema.forms import (
     ASCENDING,
     OPTIONAL,
     SchemaRecord,
+    in_smallest_units,
     min_rules_version_of,
     reader_of,
     schema_history_of,
@@ -43,6 +45,7 @@ from p2pledger.primitives.schema.forms import (
     within,
     zero_is,
 )
+from p2pledger.primitives.schema.properties import Amends
 
 __all__ = [
     "CHANGES",
@@ -133,6 +136,7 @@ class Change:
     code: ClassVar[int]
     asks: ClassVar[tuple[Question, ...]]
     rules_version: ClassVar[int] = Propose.rules_version
+    amends: ClassVar[Amends | None] = None
 
     def encode(self) -> bytes:
         return encode(
@@ -207,9 +211,12 @@ class DropReader(Change):
 class SeatValidator(Change):
     code = 8
     asks = (Question.VALIDATORS,)
+    amends = Amends(key=("name",), own=("key",))
     name: _Name
     key: PublicKey
     weight: Annotated[int, within(1, 2**32 - 1)] = 1
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,6 +232,7 @@ class SetPermission(Change):
 
     code = 10
     asks = (Question.PERMISSIONS,)
+    amends = Amends(key=("name",))
     name: Annotated[str, within(1, 32)]
     effect: Effect
     role: RoleNumber
@@ -232,9 +240,11 @@ class SetPermission(Change):
     operations: Annotated[tuple[OperationCode, ...], within(1, 64), ASCENDING]
     instrument_class: Annotated[str, within(0, 6)] = ""
     register: Annotated[RegisterCode, OPTIONAL] = b""
-    most_amount: int = 0
+    most_amount: Annotated[Amount, in_smallest_units(zero="any")] = 0
     from_ms: TimeMs = 0
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,6 +289,7 @@ class SetVotingRule(Change):
 
     code = 15
     asks = (Question.GOVERNANCE,)
+    amends = Amends(key=("question",))
     question: Question
     method: Method
     threshold: _Percent = 66
@@ -286,6 +297,8 @@ class SetVotingRule(Change):
     deadline_s: Annotated[int, within(60, 90 * _DAY_S)] = 7 * _DAY_S
     time_lock_s: Annotated[int, within(0, 90 * _DAY_S)] = 0
     default: Default = Default.REJECT
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,6 +375,7 @@ class LinkLedger(Change):
     code = 22
     asks = (Question.MEMBERS, Question.GOVERNANCE)
     rules_version = 5
+    amends = Amends(key=("ledger",), own=("validators", "epoch", "next_epoch_too"))
     name: Annotated[str, within(1, 32)]
     ledger: Digest
     epoch_blocks: Annotated[int, within(1, 2**62)]
@@ -373,6 +387,8 @@ class LinkLedger(Change):
     caps: Annotated[tuple[AssetCap, ...], within(0, 32), ASCENDING] = ()
     restarts: Annotated[int, within(0, 256)] = 0
     next_epoch_too: bool = False
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,9 +9,10 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields as f
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 
 MAX_NAME_BYTES: Final = 48
 MAX_DATA_BYTES: Final = 32_768
@@ -33,6 +34,7 @@ class OpenChannel(Operation):
     rules_version: ClassVar[int] = 6
     article = _CHANNELS_ARTICLE
     command = Command("party channel open", "Open a channel, or replace its writers and readers.", after="entries")
+    amends = Amends(key=("owner", "channel"))
 
     owner: Account
     """The party that owns the channel. It may always write and read."""
@@ -42,6 +44,8 @@ class OpenChannel(Operation):
     """The other accounts that may append and read entries."""
     readers: _Members = ()
     """The other accounts that may read entries in a closed network. In an open network everybody may read."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

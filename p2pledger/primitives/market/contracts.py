@@ -10,9 +10,10 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Rate, Reference, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, since, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 
 __all__ = [
     "CONTRACT_OPERATIONS",
@@ -193,6 +194,9 @@ class AgreeMargin(Operation):
     rules_version: ClassVar[int] = 4
     article = _CONTRACTS_ARTICLE
     command = Command("contract agree-margin", "Agree on daily valuation and margining.", after="release-collateral")
+    amends = Amends(
+        key=("contract",), own=("text_hash",), depends=(("threshold", "money"), ("minimum_transfer", "money"))
+    )
 
     contract: Reference
     money: AssetName
@@ -209,6 +213,8 @@ class AgreeMargin(Operation):
     """The assets accepted as collateral in addition to the money."""
     text_hash: Annotated[Digest, OPTIONAL, since(9)] = b""
     """The SHA-256 of the legal text that restates the contract with this margin. Required once it has any text."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 CONTRACT_OPERATIONS: Final = (

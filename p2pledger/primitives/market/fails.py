@@ -9,9 +9,10 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Rate, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 
 __all__ = [
@@ -81,6 +82,7 @@ class SetFailRules(Operation):
         25, "who keeps a calendar sets its rules for fails", roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE)
     )
     command = Command("market penalties set-rules", "Set penalty rates, retries and the buy-in day.")
+    amends = Amends(key=("calendar",), own=("by", "securities"))
 
     by: Account
     """The calendar's creator."""
@@ -102,6 +104,8 @@ class SetFailRules(Operation):
     """Business days from the settlement date to the buy-in. 0 means no buy-in."""
     retry_minutes: Annotated[int, within(0, 1_440)] = 0
     """Minutes between timed retries of a failing trade until the cut-off, at least 5. 0 means once a business day."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +138,7 @@ class AllowPartial(Operation):
     command = Command("instruction allow-partial", "Allow or refuse partial settlement.")
     work = Work(800)
     winds_down = True
+    amends = Amends(key=("account", "instruction", "asset"))
 
     account: Account
     """The account that gives or refuses its consent."""
@@ -145,6 +150,8 @@ class AllowPartial(Operation):
     """Limits the choice to this security."""
     least: Amount = 0
     """The minimum quantity of a part. It needs ``asset``."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,9 +13,10 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within, zero_is
-from p2pledger.primitives.schema.properties import OWN_REGISTER_ARTICLE, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.properties import OWN_REGISTER_ARTICLE, Amends, ArticleTerms, Command, Role, Work
 
 __all__ = [
     "INSTRUMENT_OPERATIONS",
@@ -82,6 +83,7 @@ class Describe(Operation):
     rules_version: ClassVar[int] = 1
     article = OWN_REGISTER_ARTICLE
     command = Command("asset describe", "Set an instrument's reference data.")
+    amends = Amends(key=("asset",), own=("by",))
 
     by: Account
     """The depository of the asset's register."""
@@ -91,7 +93,7 @@ class Describe(Operation):
     cfi: Annotated[str, within(6, 6)]
     """The classification code (ISO 10962), such as ESVUFR."""
     mic: Annotated[str, within(0, 4)]
-    """The market identifier code (ISO 10383) of the asset's listing. Omit it if the asset is not listed."""
+    """The market identifier code (ISO 10383) of the asset's listing. Empty if the asset is not listed."""
     ticker: Annotated[str, within(1, 16)]
     """The ticker symbol."""
     currency: Annotated[str, within(3, 3)]
@@ -106,6 +108,8 @@ class Describe(Operation):
     """The law that governs the instrument."""
     documents: Annotated[tuple[_Document, ...], within(0, 16)] = ()
     """The hashes of the instrument's legal documents."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,13 +178,14 @@ class SetHolderRules(Operation):
 
     A holder needs a claim on every ``required`` topic and on no ``refused`` topic, and must be from one of
     ``countries`` (empty: any). ``most_holders`` limits the number of holders, and ``most_share_ppm`` each holder's
-    share in parts per million (0: no limit). Setting no condition removes the rules.
+    share in parts per million (0: no limit). The rules end with their last condition.
     """
 
     code: ClassVar[int] = 41
     rules_version: ClassVar[int] = 1
     article = OWN_REGISTER_ARTICLE
     command = Command("asset set-holder-rules", "Restrict who may hold an asset, and how much.")
+    amends = Amends(key=("asset",), own=("by",))
 
     by: Account
     """The depository of the asset's register."""
@@ -190,11 +195,13 @@ class SetHolderRules(Operation):
     refused: Annotated[tuple[Topic, ...], within(0, 8), ASCENDING] = ()
     """The topics on which a holder must have no claim."""
     countries: Annotated[tuple[Country, ...], within(0, 256), ASCENDING] = ()
-    """The ISO 3166-1 codes of the countries that holders may be from. Omit them to allow all."""
+    """The ISO 3166-1 codes of the countries that holders may be from. An empty list allows all."""
     most_holders: int = 0
     """The maximum number of holders. 0 sets no limit."""
     most_share_ppm: Annotated[int, within(0, PARTS_PER_MILLION)] = 0
     """The maximum share of one holder, in parts per million. 0 sets no limit."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 INSTRUMENT_OPERATIONS: Final = (Describe, SetStatus, Accredit, SetVenue, SetHolderRules)

@@ -10,6 +10,7 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import (
     Account,
     Amount,
@@ -25,6 +26,7 @@ from p2pledger.primitives.schema.forms import Operation, in_smallest_units, zero
 from p2pledger.primitives.schema.properties import (
     OWN_ACCOUNTS_ARTICLE,
     OWN_REGISTER_ARTICLE,
+    Amends,
     ArticleTerms,
     Command,
     Work,
@@ -48,6 +50,7 @@ class AgreeLink(Operation):
     rules_version: ClassVar[int] = 1
     article = _LINKING_ARTICLE
     command = Command("asset link agree", "Link two registers for an instrument.")
+    amends = Amends(key=("source", "target", "instrument"))
 
     source: RegisterCode
     """The register that units leave."""
@@ -59,6 +62,8 @@ class AgreeLink(Operation):
     """The maximum amount held at ``target`` through the link."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
     """The link's expiry."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

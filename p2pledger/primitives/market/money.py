@@ -12,9 +12,10 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
-from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Amends, ArticleTerms, Command, Role, Work
 
 __all__ = [
     "MONEY_OPERATIONS",
@@ -56,6 +57,7 @@ class AuthoriseMoney(Operation):
     rules_version: ClassVar[int] = 1
     article = _AUTHORISING_ARTICLE
     command = Command("money authorise", "Admit an asset as money.")
+    amends = Amends(key=("asset",), own=("central_bank",))
 
     central_bank: Account
     """The central bank of the currency."""
@@ -70,6 +72,8 @@ class AuthoriseMoney(Operation):
     """The independent party that attests the bank's deposits. Required for bank money."""
     greatest_age_ms: int = 0
     """How long an attestation stays valid, in milliseconds. Required for bank money."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +190,7 @@ class Quarantine(Operation):
     )
     command = Command("money quarantine", "Quarantine a failed bank's money, or lift that.")
     runs_in_stop = True
+    amends = Amends(key=("asset",), own=("authority", "on", "document"))
 
     authority: Account
     """The central bank of the currency, or a regulator."""
@@ -197,6 +202,8 @@ class Quarantine(Operation):
     """The hash of the decision."""
     locked_trades: Annotated[LockedTrades, since(4)] = LockedTrades.SETTLE
     """Whether locked trades that are payable in the money still settle, or are held while the quarantine lasts."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

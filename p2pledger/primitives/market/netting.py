@@ -10,9 +10,10 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, TimeOfDay
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, in_smallest_units, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command
 
 __all__ = [
     "NETTING_OPERATIONS",
@@ -48,6 +49,7 @@ class SetNetting(Operation):
     rules_version: ClassVar[int] = 4
     article = _NETTING_ARTICLE
     command = Command("netting set", "Set a market's settlement mode and cycles.")
+    amends = Amends(key=("market",), own=("by",))
 
     by: Account
     """The creator of the market's calendar."""
@@ -69,6 +71,8 @@ class SetNetting(Operation):
     """The sources of prices, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
     """The number of days after its date for which a published price stays valid."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +83,7 @@ class JoinMarket(Operation):
     rules_version: ClassVar[int] = 4
     article = _NETTING_ARTICLE
     command = Command("netting join", "Admit a member, or change its net debit cap.")
+    amends = Amends(key=("account", "market"))
 
     account: Account
     """The member's account."""
@@ -91,6 +96,8 @@ class JoinMarket(Operation):
     cover of this value."""
     terms: Annotated[int, within(1, 2**32 - 1)] = 1
     """The version of the market's terms that the member accepts."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

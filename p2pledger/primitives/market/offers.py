@@ -52,14 +52,15 @@ class PlaceOffer(Operation):
 class TakeOffer(Operation):
     """Takes lots of an offer. Both assets are exchanged atomically.
 
-    If ``pays``, ``pays_amount``, ``gets`` and ``gets_amount`` are all given, the operation is refused unless the offer
-    has exactly these terms.
+    It is refused unless the offer has exactly the totals ``pays``, ``pays_amount``, ``gets`` and ``gets_amount``. Give
+    all or none: clients then fill in the offer's present totals.
     """
 
     code: ClassVar[int] = 58
     rules_version: ClassVar[int] = 1
     article = OWN_ACCOUNTS_ARTICLE
     command = Command("market offer take", "Take lots of an offer.")
+    expects = ("pays", "pays_amount", "gets", "gets_amount")
     work = Work(1_500)
 
     offer: Reference

@@ -18,6 +18,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, object_id
 from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import (
     Account,
     Amount,
@@ -38,7 +39,7 @@ from p2pledger.primitives.schema.forms import (
     within,
     zero_is,
 )
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
 
 __all__ = [
     "PARTY_OPERATIONS",
@@ -147,6 +148,7 @@ class RegisterParty(Operation):
     command = Command("party register", "Register a party, or change its entry.", after="list")
     work = Work(1_500)
     runs_in_stop = True
+    amends = Amends(key=("party",), own=("sponsor",))
 
     sponsor: Account
     """The operator or depository that registers the party."""
@@ -160,6 +162,8 @@ class RegisterParty(Operation):
     """The party's ISO 3166-1 country code, such as DE."""
     roles: Annotated[tuple[_Role, ...], within(1, 10), ASCENDING]
     """All of the party's roles."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,17 +264,18 @@ class SetPermission(Operation):
     command = Command("party permissions set", "Allow or deny operations.")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
+    amends = Amends(key=("name",), own=("by",))
 
     by: Account
     """An operator, or the depository of ``register``."""
     name: Annotated[str, within(1, 32)]
-    """The permission's name. Using it again replaces the permission."""
+    """The permission's name. Using it again amends the permission."""
     effect: Effect
     """Whether the operations are allowed or denied."""
     role: RoleNumber
     """The role to which the permission applies."""
     party: Annotated[Account, OPTIONAL]
-    """The only party to which the permission applies. Omit it for all parties with the role."""
+    """The only party to which the permission applies. Empty for all parties with the role."""
     operations: Annotated[tuple[OperationCode, ...], within(1, 64), ASCENDING]
     """The operations that the permission covers."""
     instrument_class: Annotated[str, within(0, 6)] = ""
@@ -280,9 +285,11 @@ class SetPermission(Operation):
     most_amount: Annotated[Amount, in_smallest_units(zero="any")] = 0
     """The largest amount allowed, or the amount above which operations are denied."""
     from_ms: TimeMs = 0
-    """The start of the permission's validity. Omit it to start at once."""
+    """The start of the permission's validity. 0 starts it at once."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
     """The end of the permission's validity."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -338,6 +345,7 @@ class IssueClaim(Operation):
     command = Command("party claim issue", "Issue or renew a claim about a party.", after="")
     work = Work(800)
     runs_in_stop = True
+    amends = Amends(key=("issuer", "subject", "topic"))
 
     issuer: Account
     """A party that is trusted on the topic."""
@@ -349,6 +357,8 @@ class IssueClaim(Operation):
     """The claim's content; for the topic ``country``, a country code."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
     """The claim's expiry."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

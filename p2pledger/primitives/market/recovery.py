@@ -9,9 +9,10 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Digest
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role
 
 __all__ = ["RECOVERY_OPERATIONS", "CancelRecovery", "OrderRecovery", "SetRecovery", "StartRecovery"]
 
@@ -35,11 +36,12 @@ class SetRecovery(Operation):
     command = Command("tx raw set-recovery", "See 'account recovery set'.", after="issue-imported")
     runs_in_stop = True
     winds_down = True
+    amends = Amends(key=("account",), depends=(("threshold", "guardians"),))
 
     account: Account
     """The account to protect."""
     guardians: Annotated[tuple[Account, ...], within(0, _MAX_GUARDIANS), ASCENDING]
-    """The accounts that may replace the protected account's keys. Omit them, with threshold 0, to remove all
+    """The accounts that may replace the protected account's keys. An empty list, with threshold 0, removes all
     guardians.
     """
     threshold: Annotated[int, within(0, _MAX_GUARDIANS)]
@@ -48,6 +50,8 @@ class SetRecovery(Operation):
     """The time lock: hours from the start of a recovery until the new keys apply."""
     may_suspend: bool = False
     """Whether the guardians may suspend the current keys during the time lock."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

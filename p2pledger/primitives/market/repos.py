@@ -15,9 +15,10 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, SchemaRecord, since, within, zero_is
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
@@ -88,6 +89,7 @@ class AgreeRepoTerms(Operation):
     rules_version: ClassVar[int] = 4
     article = _REPOS_ARTICLE
     command = Command("repo agree-terms", "Make or amend a master agreement; do this first.")
+    amends = Amends(key=("by", "other", "money"))
 
     by: Account
     """One side of the agreement."""
@@ -110,7 +112,9 @@ class AgreeRepoTerms(Operation):
     year_days: Annotated[int, within(360, 365)] = 365
     """The day count basis: interest counts actual days over 360 or 365."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar of business days and cut-offs. Omit it for UTC days."""
+    """The calendar of business days and cut-offs. Empty for UTC days."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
     @property
     def id(self) -> bytes:

@@ -12,9 +12,10 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Price, Rate, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within, zero_is
-from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_FOUNDERS: Final = 128
@@ -41,6 +42,7 @@ class RestrictTransfers(Operation):
     rules_version: ClassVar[int] = 5
     article = _SELLING_ARTICLE
     command = Command("company restrictions set", "Restrict a share, or amend its terms.")
+    amends = Amends(key=("asset",), own=("by", "approvers"), depends=(("floor_price", "money"),))
 
     by: Account
     """An account of the company."""
@@ -76,9 +78,11 @@ class RestrictTransfers(Operation):
     issuable: Annotated[int, f.Amount("issuable", of="asset", zero="any")] = 0
     """The most shares that the company may issue or deliver from now on. Required with a tag-along."""
     replaces: int = 0
-    """For an amendment: the version of the present terms."""
+    """For an amendment: the version of the present terms. Clients fill it in."""
     approvers: _Representatives = ()
     """For an amendment: the present representatives who sign it."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,9 +13,10 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, AssetName, Price, Rate, Reference, Salt, TimeOfDay
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, SchemaRecord, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_SYMBOL_BYTES: Final = 16
@@ -121,6 +122,7 @@ class SetBook(Operation):
     rules_version: ClassVar[int] = 5
     article = _RUNNING_BOOKS_ARTICLE
     command = Command("book set", "As a venue, list a security or change a book's terms.", after="trades")
+    amends = Amends(key=("venue", "symbol"), own=("reference_price",))
 
     venue: Account
     """The venue that runs the book."""
@@ -152,6 +154,8 @@ class SetBook(Operation):
     """The calendar that the timetable follows. Without one, the timetable runs every day, in UTC."""
     timetable: Annotated[tuple[PhaseChange, ...], within(0, 16), ASCENDING] = ()
     """The phases of a business day. Without a timetable a new book trades continuously."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
     @property
     def id(self) -> bytes:

@@ -19,6 +19,7 @@ from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of, 
 from p2pledger.primitives.notation.operations import format_value
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema import forms as f
+from p2pledger.primitives.schema.amendments import GUARD_FIELDS
 
 _PLACEHOLDERS: Final[Mapping[type[f.Field], str]] = {
     f.Account: "PARTY",
@@ -51,7 +52,7 @@ _UNLIMITED: Final = 2**32 - 1
 
 def field_docstring(kind: type[Any], name: str) -> str:
     """Return the docstring of a dataclass's field as one line, or an empty string."""
-    return _docstrings(kind.__module__).get((kind.__name__, name), "")
+    return _docstrings(kind.__module__).get((kind.__name__, name)) or GUARD_FIELDS.get(name, "")
 
 
 @cache
@@ -95,6 +96,13 @@ def _join_values(plain: PlainValue) -> str:
     if isinstance(plain, list):
         return ("; " if plain and isinstance(plain[0], Mapping) else ",").join(map(_join_values, plain))
     return str(plain)
+
+
+def note_on_omitted_terms(kind: type[f.Operation]) -> str:
+    """Return the help's sentences on the omitted terms of an amendment; empty for other operations."""
+    if kind.amends is None:
+        return ""
+    return "An amendment keeps the terms that are not given. To remove a term, give it an empty value or 0."
 
 
 def field_help(kind: type[Any], field: f.Field, form: str = "") -> str:

@@ -17,11 +17,12 @@ fields, a list of them in order, or a text: `giver=alice,taker=bob,...` or `alic
 alone are written as such, with blanks inside them and commas between them: `2026-12-24 12:30, 2026-12-31 12:30`; what
 has a default may be missing at their end. A name in double quotes stays whole. Lists and tables may be JSON.
 Where a list has to ascend, it is put in order.
-A value from Python code may be an integer (of smallest units, milliseconds, days since 1970-01-01), bytes, or true and
-false. Where people may have meant another thing by such a number, ``Names.say`` reports how it was read.
+A value from Python code or a file may be an integer, bytes, or true and false. An integer whose unit is in doubt is
+refused: an amount of an asset with decimals, a rate, a date, or a time other than 13 digits of milliseconds.
 
-A field that is left out is absent where it may be, else the default of its attribute; one salt serves all fields that
-ask for one. Every error is an InvalidInput that names the field. ``parser.py`` has the parser.
+A field that is left out is absent where it may be, else the default of its attribute; ``amendments.py`` keeps its
+present value instead. One salt serves all fields that ask for one. Every error is an InvalidInput that names the field.
+``parser.py`` has the parser.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import PlainValue as PlainValue
 from p2pledger.primitives.notation.descriptions import defaults_of, is_time_record
 from p2pledger.primitives.notation.descriptions import describe_expected as describe_expected
-from p2pledger.primitives.notation.parser import asset_of_amount
+from p2pledger.primitives.notation.parser import find_asset_of
 from p2pledger.primitives.notation.parser import parse_field as parse_field
 from p2pledger.primitives.notation.parser import parse_operation as parse_operation
 from p2pledger.primitives.notation.quoting import quote_names
@@ -46,6 +47,7 @@ from p2pledger.primitives.notation.values import (
     field_text,
     operation_kind,
 )
+from p2pledger.primitives.schema.amendments import is_term
 from p2pledger.primitives.schema.forms import (
     AssetName,
     Blob,
@@ -65,6 +67,11 @@ __all__ = ["Names", "operation_kind"]
 
 
 def is_optional_field(kind: type[Operation], field: Field) -> bool:
+    """Return whether an operation, or an amendment by it, may be written without this field."""
+    return is_term(kind, field) or has_first_value(kind, field)
+
+
+def has_first_value(kind: type[Operation], field: Field) -> bool:
     """Return whether ``parse_operation`` accepts an operation without this field."""
     may_be_empty = isinstance(field, Text | ListOf | Blob) and field.least == 0
     return (
@@ -129,7 +136,9 @@ def format_fields(
 ) -> dict[str, PlainValue]:
     """Like ``format_operation_fields``, for any schema. ``around`` is the asset of amounts without an asset field."""
     return {
-        field.name: format_value(field, values[field.name], names, asset=asset_of_amount(form, field, values) or around)
+        field.name: format_value(
+            field, values[field.name], names, asset=find_asset_of(form, field, values, names) or around
+        )
         for field in form
     }
 

@@ -101,6 +101,29 @@ def try_parse_operation(
     return operation
 
 
+def parse_with_kept(
+    kind: type[Any], fields: Mapping[str, PlainValue], names: Names, salt: bytes, kept: Mapping[str, Any]
+) -> Any:
+    """Build an operation or a governance change. ``kept`` has parsed values, which replace omitted fields' defaults."""
+    form, context = forms.schema_of(kind), _Context(names, names.say)
+    values = (
+        {field.name: salt for field in form if salt and isinstance(field, forms.Salt)} | defaults_of(kind) | {**kept}
+    )
+    require_known_fields(tuple(fields), [field.name for field in form])
+    for field in form:
+        if field.name not in fields and field.name not in values:
+            values[field.name] = _value_if_omitted(field)
+    for field in _parsing_order(form):
+        if field.name in fields:
+            find_asset = _asset_finder(form, field)
+            asset = find_asset(values, names) if find_asset else b""
+            values[field.name] = _field_parser(field)(fields[field.name], context, asset)
+    record = kind(**values)
+    if isinstance(record, Operation):
+        _require_decodable(record)
+    return record
+
+
 def parse_field(field: Field, plain: PlainValue, names: Names, *, asset: bytes = b"") -> Any:
     """Parse one field. An amount is in units of ``asset`` or, without one, in smallest units."""
     if not isinstance(field, _COMPOUND):
@@ -175,7 +198,7 @@ def _table_parser(form: SchemaFields, kind: type[Any] | None) -> _Parser:
     @lru_cache(_MAX_LAYOUTS)
     def layout(given: tuple[str, ...], has_salt: bool) -> tuple[dict[str, Any], bool, list[str], list[Any]]:
         """Return the omitted fields' values, whether they are decodable, the salts to fill, and the steps to take."""
-        _require_known_fields(given, order)
+        require_known_fields(given, order)
         omitted = {}
         salts = []
         for field in form:
@@ -209,7 +232,7 @@ def _table_parser(form: SchemaFields, kind: type[Any] | None) -> _Parser:
     return parse
 
 
-def _require_known_fields(given: tuple[str, ...], known: list[str]) -> None:
+def require_known_fields(given: tuple[str, ...], known: list[str]) -> None:
     for name in given:
         if name not in known:
             hint = suggest_closest(name, known) or f"The fields are {', '.join(known)}"
@@ -222,14 +245,15 @@ def _asset_finder(form: SchemaFields, field: Field) -> _AssetFinder | None:
         return None
     assets = [part.name for part in form if isinstance(part, forms.AssetName)]
     if len(assets) > 1 or (isinstance(field, forms.Amount) and field.of):
-        return partial(_find_asset, form, field)
+        return partial(find_asset_of, form, field)
     if assets:
         return lambda values, names: values[assets[0]]
     return None
 
 
-def _find_asset(form: SchemaFields, field: Field, values: dict[str, Any], names: Names) -> bytes:
-    if names.whole_units and len({names.decimals.get(each) for each in _cash_leg_assets(field, values)}) > 1:
+def find_asset_of(form: SchemaFields, field: Field, values: Mapping[str, Any], names: Names) -> bytes:
+    """Like ``asset_of_amount``, but return no asset for an amount that applies to monies with different decimals."""
+    if len({names.decimals.get(each) for each in _cash_leg_assets(field, values)}) > 1:
         return b""  # One count of smallest units applies to all of them.
     return asset_of_amount(form, field, values)
 

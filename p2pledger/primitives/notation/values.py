@@ -64,8 +64,8 @@ from p2pledger.primitives.schema.forms import (
 from p2pledger.primitives.text.amounts import (
     amount_text,
     parse_amount,
+    parse_explicit_amount,
     parse_smallest_units,
-    parse_units_or_amount,
     units_without_asset,
 )
 from p2pledger.primitives.text.dates import WEEKDAYS, day_text, offset_text, time_of_day_text, time_text
@@ -110,6 +110,8 @@ _HEX_32_PATTERN: Final = re.compile(r"[0-9a-fA-F]{64}")
 _CODE_PATTERN: Final = re.compile(rb"[A-Z0-9]+\0*")
 _BOOLEAN_WORDS: Final = {"on": True, "off": False, "true": True, "false": False, "yes": True, "no": False}
 _INVISIBLE_PATTERN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
+_DISTANT_DAY_PATTERN: Final = re.compile(r"day\+([0-9]{7,10})")
+"""A day after the year 9999, which has no date."""
 _UNITS_SUFFIX: Final = " units"
 _MAX_DIGITS: Final = 30
 """The maximum length of a number, including thousands separators."""
@@ -155,9 +157,7 @@ class Names:
     imitated: Collection[bytes] = dataclasses.field(default=(), kw_only=True)
     """The accounts whose hexadecimal identifier some party has registered as its own name."""
     whole_units: bool = dataclasses.field(default=False, kw_only=True)
-    """Whether a plain integer means whole units even in ``counted`` fields. Otherwise it means smallest units there, as
-    the commands of earlier releases require.
-    """
+    """Whether a plain integer means whole units even in ``counted`` fields. Otherwise it is refused there."""
     order_books: Mapping[bytes, NamedBook] = dataclasses.field(default_factory=dict, kw_only=True)
     """The order books that have been looked up, by identifier (``api/book_names.py``)."""
     program_calls: Mapping[tuple[bytes, bytes], str] = dataclasses.field(default_factory=dict, kw_only=True)
@@ -367,22 +367,16 @@ def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b
         case OperationCode() if isinstance(plain, str) and not plain.isdecimal():
             return operation_kind(plain).code
         case Weekday():
-            return _parse_integer(
-                field, _parse_date_or_time(field, plain, read_weekday, names), field.least, field.most
-            )
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_weekday), field.least, field.most)
         case TimeOfDay():
-            return _parse_integer(
-                field, _parse_date_or_time(field, plain, read_time_of_day, names), field.least, field.most
-            )
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_time_of_day), field.least, field.most)
         case UtcOffset():
-            return _parse_integer(
-                field, _parse_date_or_time(field, plain, read_utc_offset, names), field.least, field.most
-            )
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_utc_offset), field.least, field.most)
         case Rate():
-            return _parse_integer(field, _parse_date_or_time(field, plain, read_rate, names), field.least, field.most)
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_rate), field.least, field.most)
         case Price():
             given = repr(plain) if type(plain) is float else plain  # Files have numbers with decimals of their own.
-            return _parse_integer(field, _parse_date_or_time(field, given, read_price, names), field.least, field.most)
+            return _parse_integer(field, _parse_date_or_time(field, given, read_price), field.least, field.most)
         case Quantity() if isinstance(plain, str):
             return _parse_integer(field, plain.removesuffix(_UNITS_SUFFIX), field.least, field.most)
         case Number():
@@ -390,9 +384,11 @@ def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b
         case Amount():
             return _parse_integer(field, _parse_amount(field, plain, names, asset), 0, 2**64 - 1)
         case TimeMs():
-            return _parse_integer(field, _parse_date_or_time(field, plain, read_time, names), 0, 2**64 - 1)
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_time), 0, 2**64 - 1)
+        case Day() if isinstance(plain, str) and (distant := _DISTANT_DAY_PATTERN.fullmatch(plain)):
+            return _parse_integer(field, distant[1], 0, 2**32 - 1)
         case Day():
-            return _parse_integer(field, _parse_date_or_time(field, plain, read_day, names), 0, 2**32 - 1)
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_day), 0, 2**32 - 1)
         case Choice():
             if isinstance(plain, str) and not plain.isdecimal():
                 found = {member.name.lower(): member for member in field.members}.get(plain.lower().replace("-", "_"))
@@ -473,24 +469,20 @@ def _parse_amount(field: Amount, plain: PlainValue, names: Names, asset: bytes) 
             )
     if type(plain) is not int and not isinstance(plain, str):
         return plain
-
-    def report_note(message: str) -> None:
-        names.say(f"{field.name}: {message}")
-
     try:
-        return _parse_units(field, plain, names, asset, report_note)
+        return _parse_units(field, plain, names, asset)
     except InvalidInput as error:
         error.where = field.name
         raise
 
 
-def _parse_units(field: Amount, plain: str | int, names: Names, asset: bytes, on_note: NoteCallback) -> int:
+def _parse_units(field: Amount, plain: str | int, names: Names, asset: bytes) -> int:
     if field.counted and asset not in names.decimals:
-        return units_without_asset(plain, on_note, refuse_plain=names.whole_units)
+        return units_without_asset(plain)
     if field.counted and names.whole_units:
         return parse_amount(str(plain), names.decimals[asset], asset_text(asset))
     if asset in names.decimals and (field.counted or type(plain) is int):
-        return parse_units_or_amount(plain, names.decimals[asset], asset_text(asset), on_note)
+        return parse_explicit_amount(plain, names.decimals[asset], asset_text(asset))
     if not isinstance(plain, str):
         return plain
     if not asset or plain.endswith(_UNITS_SUFFIX):
@@ -503,15 +495,18 @@ def _parse_units(field: Amount, plain: str | int, names: Names, asset: bytes, on
     return parse_amount(plain, names.decimals[asset], asset_text(asset))
 
 
-def _parse_date_or_time(
-    field: Field, plain: PlainValue, read: Callable[[str | int, NoteCallback], int], names: Names
-) -> int:
-    """Parse a date, time, weekday or UTC offset, as people or files write it."""
+def _parse_date_or_time(field: Field, plain: PlainValue, read: Callable[[str | int, NoteCallback], int]) -> int:
+    """Parse a date, time, weekday or UTC offset, as people or files write it. A plain number is refused."""
     plain = dates_to_iso_text(plain)
     if type(plain) is not int and not isinstance(plain, str):
         raise invalid_value_error(field, plain)
+
+    def refuse_number(reading: str) -> None:
+        if isinstance(field, Weekday | Rate) or normalise_characters(str(plain)) != "0":
+            raise ValueError(f"the unit of a plain number is in doubt: {reading}")
+
     try:
-        return read(plain, lambda sentence: names.say(f"{field.name}: {sentence}"))
+        return read(plain, refuse_number)
     except ValueError as error:
         raise InvalidInput(
             f"{str(plain)[:80]!r} is not valid for field {field.name}",
@@ -584,11 +579,12 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
         case Amount():
             if asset in names.decimals:
                 return amount_text(value, names.decimals[asset])
-            return f"{value:,}{_UNITS_SUFFIX if asset else ''}"
+            return f"{value:,}{_UNITS_SUFFIX if asset or field.counted else ''}"
         case TimeMs():
             return time_text(value)
         case Day():
-            return day_text(value)
+            text = day_text(value)
+            return f"day+{text}" if text.isdecimal() else text
         case Choice():
             return field.kind(value).name.lower()
         case Switch():

@@ -1,4 +1,4 @@
-"""The response of the view ``present_terms``, from which a client fills in the terms that an amendment omits."""
+"""The responses from which a client fills in the terms that an operation's author has omitted."""
 
 from __future__ import annotations
 
@@ -6,11 +6,22 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 
-MAX_OPERATION_BYTES: Final = 65_536
+AMENDED_TERMS_VIEW: Final = "amended_terms"
+MAX_QUERY_BYTES: Final = 1_024
 
 
 @dataclass(frozen=True, slots=True)
-class PresentTerms:
-    """The current terms that an amendment would replace, as an encoded operation; empty if there are none."""
+class AmendedTerms:
+    """The versions of the terms that an amendment would replace, each with the encoded value of every term.
+
+    There is none if the record does not exist, and usually one if it does (``schema/amendments.py``).
+    """
+
+    versions: tuple[tuple[bytes, ...], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ExpectedTerms:
+    """An encoded operation, with the price that it would pay now in its fields for the expected terms."""
 
     operation: bytes

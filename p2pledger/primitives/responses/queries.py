@@ -62,6 +62,8 @@ SMALL_VIEWS: Final = (
     "live_key_uses",
     "sub_accounts",
     "application_result",
+    "amended_terms",
+    "expected_terms",
 )
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 

@@ -308,7 +308,7 @@ class Amount(Field):
     register field, or a list of legs, whose cash asset applies.
     """
     counted: bool = False
-    """Whether a plain integer means smallest units, as in earlier releases. ``Names.whole_units`` overrides this."""
+    """Whether a plain integer could be meant as smallest units. It is refused, except with ``Names.whole_units``."""
     zero: str = ""
     """The word that users write for 0 if it has a special meaning, such as `all`."""
 

@@ -100,7 +100,7 @@ from p2pledger.primitives.schema.fields import (
     Word,
 )
 from p2pledger.primitives.schema.growth import SchemaHistory
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 
 __all__ = [
     "ASCENDING",
@@ -393,7 +393,7 @@ def up_to(last: IntEnum) -> _FieldOptions:
 
 
 def in_smallest_units(*, of: str = "", zero: str = "") -> _FieldOptions:
-    """Mark an amount in which a plain integer means smallest units.
+    """Mark an amount in which a plain integer could be meant as smallest units, and is refused.
 
     ``of`` names the field that gives its asset, and ``zero`` is the word that users write for 0 (see
     ``fields.Amount``).
@@ -703,6 +703,10 @@ class Operation(SchemaRecord):
     """Whether the operation only serves or ends earlier business, so that an expelled member may still sign it."""
     is_urgent: ClassVar[bool] = False
     """Whether nodes let the operation overtake queued trades (``engine/node/priority.py``), as governance must."""
+    amends: ClassVar[Amends | None] = None
+    """Set if sending the operation again replaces several terms of a record (``amendments.py``)."""
+    expects: ClassVar[tuple[str, ...]] = ()
+    """The optional fields that state the price of an existing record. Clients fill them in if all are omitted."""
     refers_to: ClassVar[Mapping[str, str]] = {}
     """The kind of record that each ``Reference`` field identifies, where the field's name is not that kind. Clients use
     it to complete abbreviated identifiers. If the kind is empty, the identifier must be given in full.

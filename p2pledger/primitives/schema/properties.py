@@ -67,3 +67,17 @@ class Work(NamedTuple):
 
     fixed: int
     per_byte: int = 0
+
+
+class Amends(NamedTuple):
+    """Declares that an operation or a governance change replaces the terms of a record (``amendments.py``).
+
+    ``key``      the fields that identify the record
+    ``own``      the fields that concern only the amendment itself, such as its sender. All other fields are terms
+    ``depends``  pairs of a term and another that gives it its meaning, such as an amount and its asset. If the second
+                 changes, the first must be named too, unless it is zero or empty
+    """
+
+    key: tuple[str, ...]
+    own: tuple[str, ...] = ()
+    depends: tuple[tuple[str, str], ...] = ()

@@ -14,12 +14,9 @@ from typing import Final
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters, normalise_number
+from p2pledger.primitives.text.typed_text import normalise_characters, normalise_number
 
 __all__ = ["amount_of", "amount_text", "decimal_text", "units_without_asset"]
-
-SMALLEST_UNITS_NOTE: Final = "counted in smallest units"
-"""The phrase in every note that tells a user that a plain integer was read as smallest units."""
 
 _MAX_UNITS: Final = 2**64 - 1
 _UNITS_PATTERN: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
@@ -61,30 +58,32 @@ def parse_smallest_units(text: str) -> int:
     return _parse_unit_count(whole, text)
 
 
-def parse_units_or_amount(given: str | int, decimals: int, asset: str, say: NoteCallback = ignore_note) -> int:
-    """Parse an amount in a field where, as in earlier releases, a plain integer counts smallest units.
+def parse_explicit_amount(given: str | int, decimals: int, asset: str) -> int:
+    """Parse an amount in a place where a plain integer could mean whole units or smallest units.
 
-    If the asset has decimals, ``say`` is told how such an integer was read, since few users expect that.
+    Raises InvalidInput for such an integer, unless it is 0 or the asset has no decimals.
     """
-    if isinstance(given, str) and not re.fullmatch(r"[\d,' ]+", normalise_characters(given), re.ASCII):
-        return parse_amount(given, decimals, asset)
-    units = parse_smallest_units(given) if isinstance(given, str) else given
-    if decimals and units > 0:
-        taken = f"{given} was taken as {amount_text(units, decimals)} {asset}, {SMALLEST_UNITS_NOTE}"
-        say(f"{taken}; for {given} {asset} write {given}.{'0' * decimals}")
-    return units
+    text = str(given)
+    is_integer = re.fullmatch(r"[\d,' ]+", normalise_characters(text), re.ASCII)
+    if decimals and is_integer and (number := parse_smallest_units(text)):
+        units = number * 10**decimals
+        raise InvalidInput(
+            f"{text} is an ambiguous amount",
+            why=f"it could mean {amount_text(units, decimals)} or {amount_text(number, decimals)} {asset}".rstrip(),
+            hint=f"Write '{decimal_text(units, decimals)}' or '{decimal_text(number, decimals)}', as a text",
+            code="bad_amount",
+        )
+    return parse_amount(text, decimals, asset)
 
 
-def units_without_asset(given: str | int, say: NoteCallback = ignore_note, *, refuse_plain: bool = False) -> int:
-    """Parse an amount whose asset is unknown, so that it can only be a count of smallest units.
+def units_without_asset(given: str | int) -> int:
+    """Parse an amount whose asset is unknown, so that it can only be a count of smallest units such as ``150 units``.
 
-    ``150 units`` is explicit. A plain nonzero integer is reported to ``say``, or raises InvalidInput if
-    ``refuse_plain`` is set.
+    Raises InvalidInput for a plain integer other than 0.
     """
     if isinstance(given, str) and (found := _UNITS_PATTERN.fullmatch(normalise_characters(given))):
         return parse_smallest_units(found[1])
-    units = parse_smallest_units(given) if isinstance(given, str) else given
-    if units > 0 and refuse_plain:
+    if units := parse_smallest_units(str(given)):
         raise InvalidInput(
             f"{given} is an ambiguous amount",
             why="no single asset is known for it, so it could mean smallest units or whole units",
@@ -92,9 +91,7 @@ def units_without_asset(given: str | int, say: NoteCallback = ignore_note, *, re
             f"or '{units * 100} units' for {amount_text(units * 100, 2)} of such money",
             code="bad_amount",
         )
-    if units > 0:
-        say(f"{given} was {SMALLEST_UNITS_NOTE}: it is {amount_text(units, 2)} of money with two decimals")
-    return units
+    return 0
 
 
 def _normalise_number(text: str) -> str:

@@ -1,8 +1,8 @@
 """Parses typed dates, timestamps, times of day, weekdays and UTC offsets.
 
 Each function takes a text, or a number that a script gives, and a callback. Ambiguous input raises a ValueError that
-names both meanings. The ledger stores these values as numbers, but few users know its units, so ``say`` reports how a
-typed number was read:
+names both meanings. The ledger stores these values as numbers, but few users know its units. So ``say`` gets the
+reading of a plain number, and the fields of operations refuse it:
 
     read_day            2026-03-02, 2026/3/2, 20260302                 days since 1970-01-01
     read_time           2026-03-02T10:00+08:00, 2026-03-02 02:00 UTC   milliseconds since 1970-01-01 UTC
@@ -58,7 +58,7 @@ def read_day(given: str | int, say: NoteCallback = ignore_note) -> int:
     if number is not None:
         if re.fullmatch(r"(19|20)\d{6}", text):
             return day_of_text(f"{text[:4]}-{text[4:6]}-{text[6:]}")
-        say(f"{text} was taken as {day_text(number)}, counted from 1970-01-01")
+        say(f"{text} could mean {day_text(number)}, counted from 1970-01-01")
         return number
     if found := _YEAR_FIRST_PATTERN.fullmatch(text):
         year, _, month, day = found.groups()[:4] if found[1] else (found[5], "", found[6], found[7])
@@ -77,7 +77,7 @@ def read_time(given: str | int, say: NoteCallback = ignore_note) -> int:
     text, number = _normalise_input(given)
     if number is not None:
         if 0 < number < _YEAR_2001_MS:
-            say(f"{text} was taken as {time_text(number)}, counted in milliseconds from 1970-01-01")
+            say(f"{text} could mean {time_text(number)}, counted in milliseconds from 1970-01-01")
         return number
     found = _TIMESTAMP_PATTERN.fullmatch(text)
     if found is None:
@@ -98,7 +98,7 @@ def read_time_of_day(given: str | int, say: NoteCallback = ignore_note) -> int:
             raise ValueError(f"{text} may be a time or a number of minutes: write it with a colon")
         if number > 1_440:
             raise ValueError(f"{text} is more than the number of minutes in a day")
-        say(f"{text} was taken as {time_of_day_text(number)}, counted in minutes from midnight")
+        say(f"{text} could mean {time_of_day_text(number)}, counted in minutes from midnight")
         return number
     found = _TIME_OF_DAY_PATTERN.fullmatch(text)
     if found is None:
@@ -115,7 +115,7 @@ def read_weekday(given: str | int, say: NoteCallback = ignore_note) -> int:
     if number is not None:
         if number > 6:
             raise ValueError(f"{text} is not a weekday")
-        say(f"{text} was taken as {_DAY_NAMES[number].title()}, since 0 is Monday here")
+        say(f"{text} could mean {_DAY_NAMES[number].title()}, since 0 is Monday here")
         return number
     name = text.lower().removesuffix(".")
     for weekday, names in enumerate(zip(WEEKDAYS, _DAY_NAMES, strict=True)):
@@ -134,12 +134,12 @@ def read_utc_offset(given: str | int, say: NoteCallback = ignore_note) -> int:
     if number is None:
         return _parse_offset(text)
     if number < _MIN_ENCODED_OFFSET:
-        say(f"{text} was taken as {offset_text(number + NO_OFFSET)}, counted in minutes from UTC")
+        say(f"{text} could mean {offset_text(number + NO_OFFSET)}, counted in minutes from UTC")
         return number + NO_OFFSET
     if number > 2 * NO_OFFSET:
         raise ValueError(f"{text} is not an offset from UTC")
     other = f"; write {offset_text(number + NO_OFFSET)} if you mean that" if number <= _MAX_OFFSET_MINUTES else ""
-    say(f"{text} was taken as {offset_text(number)}, counted in minutes from UTC plus 1440{other}")
+    say(f"{text} could mean {offset_text(number)}, counted in minutes from UTC plus 1440{other}")
     return number
 
 

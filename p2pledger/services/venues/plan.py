@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
@@ -25,8 +25,10 @@ from p2pledger.market.conditions.calendars import NO_CALENDAR, calendar_key
 from p2pledger.market.conditions.venues import Venue
 from p2pledger.market.features.exchange.venue_rules import MAX_BOOKS_OF_A_SECURITY
 from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
@@ -36,16 +38,18 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.trading import MAX_ACCOUNTS, BookLine
 from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.primitives.schema.amendments import TermVersions, encode_terms, with_guard
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.importing.market import Market, PartialMarket
 from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile
 from p2pledger.services.venues.steps import Kind, Status, Step, StepLine
-from p2pledger.services.venues.terms import book_change, book_of, calendar_change, calendar_of
+from p2pledger.services.venues.terms import book_change, book_of, book_terms, calendar_change, calendar_of
 
 _TABLES: Final = (Table.ASSETS, Table.CALENDARS, Table.VENUES)
 _UNKNOWN: Final = "set; its present state is hidden"
+_AmendmentT = TypeVar("_AmendmentT", SetBook, SetCalendar)
 _Made: TypeAlias = bytes | str | tuple[bytes, bytes]
 """The key of something that a step creates: a party, a calendar, or a venue's right to a security."""
 
@@ -223,15 +227,20 @@ class Plan:
         if not isinstance(owner := fields.get("by"), str):
             raise BadCell("by", "name the depository, operator or venue that keeps the calendar")
         by = await self._account(owner)
-        wanted = calendar_of(name, {**fields, "by": by.hex()}, self._names, market.now_ms)
         present = market.calendars.get(name)
+        terms = encode_terms(SetCalendar, () if present is None else (present,))
+        wanted = calendar_of(name, {**fields, "by": by.hex()}, self._names, market.now_ms, () if self._prune else terms)
         change = "create" if present is None else calendar_change(wanted, present, self._names, market.now_ms)
         if change and not self._has_role(by, "depository", "operator", "venue"):
             raise BadCell("by", f"{owner} is not a depository, operator or venue")
         if change and present is not None and present.owner != by:
             raise BadCell("by", f"only its keeper {market.name(present.owner)} may change it: {change}")
-        self._makes[name] = self._add("", Kind.CALENDAR, name, change, wanted, by)
+        self._makes[name] = self._add("", Kind.CALENDAR, name, change, self._guarded(wanted, terms), by)
         self._tables[Table.CALENDARS].setdefault(calendar_key(name), replace(NO_CALENDAR, owner=by, name=name).encode())
+
+    def _guarded(self, amendment: _AmendmentT, present: TermVersions) -> _AmendmentT:
+        is_possible = Gate.GUARDED_AMENDMENTS.applies(self._market.rules_version)
+        return with_guard(amendment, present) if is_possible else amendment
 
     def _asset(self, key: str, code: object, kind: AssetKind) -> bytes:
         if not isinstance(code, str):
@@ -257,11 +266,13 @@ class Plan:
                 securities.append(self._asset("security", fields.get("security"), AssetKind.SECURITY))
                 money = self._asset("money", fields.get("money"), AssetKind.MONEY)
                 assets = {"security": asset_text(securities[-1]), "money": asset_text(money)}
-                wanted = book_of(venue, symbol, {**fields, **assets}, self._names)
+                terms = book_terms(present.get(symbol), self._names)
+                wanted = book_of(venue, symbol, {**fields, **assets}, self._names, () if self._prune else terms)
                 if wanted.calendar not in self._bad_calendars:
                     books = Books(TableReader(self._tables))
-                    changes.append(book_change(books, wanted, present.get(symbol), self._names))
-                    counts[wanted.security] += (is_listed := changes[-1][1].startswith("list"))
+                    wanted, change = book_change(books, wanted, present.get(symbol), self._names)
+                    changes.append((self._guarded(wanted, terms), change))
+                    counts[wanted.security] += (is_listed := change.startswith("list"))
                     if is_listed and counts[wanted.security] > MAX_BOOKS_OF_A_SECURITY:
                         raise BadCell("", f"a venue has at most {MAX_BOOKS_OF_A_SECURITY} books of one security")
         enabled = self._enabled.get(venue, set())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from p2pledger.client.api.zones import with_offsets
 from p2pledger.engine.ledger.books import Books
@@ -16,17 +16,19 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import MAX_OFFSET_CHANGES, SetCalendar
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import Names, format_operation_fields, parse_operation
+from p2pledger.primitives.notation.amendments import parse_amendment
+from p2pledger.primitives.notation.operations import Names, format_operation_fields
 from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.primitives.schema.amendments import TermVersions, encode_terms, stated_fields
 from p2pledger.primitives.schema.forms import Operation
 
 _MAX_SHOWN: Final = 60
 
 
-def calendar_of(name: str, fields: Mapping[str, Any], names: Names, now_ms: int) -> SetCalendar:
-    """Parse and validate a calendar. Raises InvalidInput, or Refused as the ledger would."""
+def calendar_of(name: str, fields: Mapping[str, Any], names: Names, now_ms: int, kept: TermVersions) -> SetCalendar:
+    """Parse and validate a calendar, with the ``kept`` terms that it omits. Raises InvalidInput or Refused."""
     given, _ = with_offsets("set_calendar", _with(fields, name=name), now_ms)
-    calendar = cast("SetCalendar", parse_operation("set_calendar", given, names))
+    calendar = parse_amendment(SetCalendar, given, names, b"", kept, now_ms)
     require_sound(calendar)
     return calendar
 
@@ -36,7 +38,7 @@ def calendar_change(wanted: SetCalendar, row: CalendarRow, names: Names, now_ms:
 
     If the ledger's list of UTC offset changes is full, wanted changes beyond its end do not count as a difference.
     """
-    present = SetCalendar(wanted.by, *(getattr(row, field.name) for field in SetCalendar.form[1:]))
+    present = SetCalendar(wanted.by, *(getattr(row, field.name) for field in stated_fields(SetCalendar)[1:]))
     present, wanted = _from(present, now_ms), _from(wanted, now_ms)
     if len(row.offset_changes) == MAX_OFFSET_CHANGES and present.offset_changes:
         wanted = replace(wanted, offset_changes=wanted.offset_changes[: len(present.offset_changes)])
@@ -49,12 +51,12 @@ def _from(calendar: SetCalendar, now_ms: int) -> SetCalendar:
     return replace(calendar, utc_offset=offset, offset_changes=calendar.offset_changes[len(past) :])
 
 
-def book_of(venue: bytes, symbol: str, fields: Mapping[str, Any], names: Names) -> SetBook:
-    """Parse a book's terms. Raises InvalidInput."""
+def book_of(venue: bytes, symbol: str, fields: Mapping[str, Any], names: Names, kept: TermVersions = ()) -> SetBook:
+    """Parse a book's terms, with the ``kept`` ones that it omits. Raises InvalidInput."""
     given = _with(fields, venue=venue.hex(), symbol=symbol)
     if isinstance(timetable := given.get("timetable"), list):
         given["timetable"] = [entry.split() if isinstance(entry, str) else entry for entry in timetable]
-    return cast("SetBook", parse_operation("set_book", given, names))
+    return parse_amendment(SetBook, given, names, b"", kept, 0)
 
 
 def book_change(books: Books, wanted: SetBook, line: BookLine | None, names: Names) -> tuple[SetBook, str]:
@@ -75,6 +77,11 @@ def book_change(books: Books, wanted: SetBook, line: BookLine | None, names: Nam
         instruments.judge(books, wanted.security)
         instruments.judge(books, wanted.money)
     return wanted, change
+
+
+def book_terms(line: BookLine | None, names: Names) -> TermVersions:
+    """Return the terms that a change of a book replaces."""
+    return encode_terms(SetBook, () if line is None or line.phase == "delisted" else (_terms_of(line, names),))
 
 
 def _terms_of(line: BookLine, names: Names) -> SetBook:

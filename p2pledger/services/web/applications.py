@@ -11,6 +11,7 @@ from p2pledger.client.api.application_results import (
     encode_arguments,
     events_of,
     find_method,
+    payments_of,
     signature_of,
 )
 from p2pledger.market.features.applications.context import last_event
@@ -109,7 +110,7 @@ def application_events(
 async def application_call(errand: Errand) -> drafts.DraftAnswer:
     """Add the draft of a call, from JSON with method, by, arguments, pay and once. It needs the caller's token.
 
-    The amounts of pay are in whole units. Then sign and submit it like any draft.
+    The amounts of pay are decimal texts. Then sign and submit it like any draft.
     """
     call = _parse_object(errand.body, _CALL_HINT)
     method, by = call.pop("method", None), call.pop("by", None)
@@ -119,7 +120,7 @@ async def application_call(errand: Errand) -> drafts.DraftAnswer:
     require_key(once)
     if len(once) > 1_024 or not once.isprintable():
         raise InvalidInput("once must be a text of at most 1,024 printable characters", code="malformed")
-    payments = [{"asset": asset, "amount": amount} for asset, amount in pay.items()]
+    payments = await errand.look(lambda look: payments_of(pay, look.names.decimals))
     data = await errand.look(lambda look: _encode(look, "transaction", method, given))
     fields = {"by": by, "method": method, "arguments": data.hex(), "payments": payments}
     errand.body = json.dumps({"operations": [{"operation": "call_application", "fields": fields}]}).encode()

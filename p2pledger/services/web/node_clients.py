@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -13,7 +12,6 @@ from p2pledger.client.api.draft_stamps import with_stamp
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
-from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.read_context import ANSWER_S
 
@@ -46,20 +44,6 @@ class Relay(Client):
 
 
 class Drafter(Ledger):
-    def _log_units_warning(self, note: str) -> None:
-        """Refuse a time given in seconds or as a date instead of milliseconds.
-
-        The sender would not see the library's logged warning.
-        """
-        if re.search(r"\d{8} was taken as .*, counted in milliseconds", note):
-            hint = "Write a time as 2026-03-02T10:00:00Z"
-            raise InvalidInput(
-                "a time is given as a number that may not be in milliseconds",
-                why=note[:300],
-                hint=hint,
-                code="bad_field",
-            )
-
     async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Transaction:
         """Build an unsigned transaction from operations given by names, with a zero placeholder as its fee payer.
 
@@ -68,7 +52,7 @@ class Drafter(Ledger):
         plain, window = self._normalise_operations(operations), self.client.genesis.parameters.replay_window
 
         async def make(names: Names) -> Transaction:
-            made = [await self._build_operation(name, fields, names) for name, fields in plain]
+            made = await self._build_in_order(plain, names)
             return await self.client.draft(await with_stamp(self.client, made), bytes(32), valid_heights=window)
 
         return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)

@@ -25,6 +25,7 @@ from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.hashing import KEY_CHECK_TAG
+from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
 from p2pledger.primitives.market.drafts import PostDraft
 from p2pledger.primitives.market.escrow import OpenEscrow
@@ -306,7 +307,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "order_records": (b"",),
         "party_orders": (ALICE, b""),
         "settled": (row.final.height, 0),
-        "present_terms": (encode(IssueClaim(BOB, ALICE, "country").values()),),
+        "amended_terms": (False, repos.TERMS.code, encode((ALICE, BOB, CASH))),
+        "expected_terms": (encode(ExerciseOptions(stock, options.grant, 1).values()),),
         "sub_accounts": (BROKER, ALICE),
         "contracts_named": ("LOAN-1",),
         "identifiers": ("repo", repo.id.hex()[:16]),
@@ -328,6 +330,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         of_others += ("rscoin_entries", "rscoin_redemption")
         if not name.startswith(of_others) and name != "cross_trade":
             assert (name, "alice") in told, name
+    assert not told.keys() & {("amended_terms", "carol"), ("expected_terms", "carol")}
     standings = [unpack(VenueStanding, told["venue_standing", who]) for who in ("carol", "alice")]
     assert standings == [VenueStanding("hidden", ("hidden",)), VenueStanding("hidden", ("no",))]
     probe = [

@@ -17,6 +17,9 @@ from p2pledger.market.features.repo import views as repo_views
 from p2pledger.market.overview.views import ARGUMENTS, VIEWS, NoView, view
 from p2pledger.market.reading import budget
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.calendars import SetCalendar
+from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.responses.pages import merge_pages
 from p2pledger.primitives.responses.views import unpack
 from tests.market.features.drafts.drafts import posting
@@ -63,7 +66,8 @@ SINGLE = {
     "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "
     "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
-    "the operations in the question": "booking_warnings explain present_terms shortages side_answers signers",
+    "the operations in the question": "booking_warnings expected_terms explain shortages side_answers signers",
+    "the terms of one record": "amended_terms",
     "the accounts or records in the question": "frozen_units labels own_references record_summaries rivals "
     "venue_standing",
 }
@@ -72,6 +76,10 @@ SINGLE = {
 
 def ask(name, world=None, **given):
     values = {**market()[1], "after": 0 if name == "proposals" else b"", **market()[1].get(f"{name}()", {}), **given}
+    if name == "amended_terms":
+        values |= {"is_change": False, "code": SetCalendar.code, "key": encode(("TARGET",))}
+    if name == "expected_terms":
+        values["operation"] = encode(TakeOffer(bytes(32), bytes(32), 1).values())
     world, arguments = world or market()[0], tuple(values.get(field.name, b"") for field in ARGUMENTS[name])
     data = view(world.version, world.place, key("regulator").public_key, name, arguments)
     return unpack(get_type_hints(VIEWS[name][1])["return"], data)

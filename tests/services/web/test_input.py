@@ -78,7 +78,7 @@ def test_a_parameter_may_repeat_its_value(web: Web) -> None:
             "'amount' appears twice",
         ),
         (body("instruct", INSTRUCT, legs=[f"giver=broker-1,taker=broker-2,asset={CND},amount=1,amount=9"]), "twice"),
-        (body("place_offer", OFFER, expires_ms=1_900_000_000), "1900000000 was taken as 1970-01-22"),
+        (body("place_offer", OFFER, expires_ms=1_900_000_000), "1900000000 could mean 1970-01-22"),
     ],
 )
 def test_a_doubtful_body_is_refused_by_name(web: Web, token: dict[str, str], text: str, named: str) -> None:

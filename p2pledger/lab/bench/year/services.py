@@ -236,8 +236,10 @@ class FeatureWorkload:
             day=today,
             first=5 * day - 4,
         )
-        amendment = cap_table.SetShareClass(_COMMON, "Common", "C")
-        self._ask("company", "present_terms", amendment=encode(amendment.values()))
+        self._ask(
+            "company", "amended_terms", is_change=False, code=cap_table.SetShareClass.code, key=encode((_COMMON,))
+        )
+        self._ask("company", "expected_terms", operation=encode(cap_table.ExerciseOptions(_COMMON, label, 1).values()))
         self._ask("company", "share_certificate", company=_COMPANY, label=f"C-{day}")
 
     def _restricted_sale(self, day: int) -> _Steps:

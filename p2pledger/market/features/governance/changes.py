@@ -5,10 +5,10 @@ Any voter can request a dry run, so it skips a costly step that cannot fail: upd
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import astuple
-from typing import Final
+from typing import Any, Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rules_in_force import RulesRow
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.amendments import apply_guarded
 from p2pledger.market.conditions.applications import schedule_upgrade
 from p2pledger.market.conditions.lookalikes import require_unlike_founders
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -23,6 +24,7 @@ from p2pledger.market.conditions.parties import has_role, party_named, powers_ne
 from p2pledger.market.conditions.rulebook import ARTICLES, ArticleRow
 from p2pledger.market.features.governance import keepers, ledger_links, members
 from p2pledger.market.features.governance.activation import activation_bounds
+from p2pledger.market.features.governance.amendments import CHANGE_TERMS
 from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.governance.rows import (
     BylawRow,
@@ -48,6 +50,7 @@ from p2pledger.primitives.market.parties import Effect, Role, SetPermission
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
+from p2pledger.primitives.schema.amendments import is_guarded
 from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["decoded", "make_changes", "questions_of", "try_changes"]
@@ -149,7 +152,7 @@ def make_changes(
                 _require(name not in parameters, f"set twice: {name}")
                 parameters[name] = value
             case to.SeatValidator():
-                seats.seat(change)
+                _amend(books, change, seats.seat)
             case to.UnseatValidator(name):
                 seats.unseat(name)
             case to.ExpelMember(member):
@@ -161,7 +164,7 @@ def make_changes(
                 schedule_upgrade(books, block, change)
                 effective = max(effective, block.height + 1)
             case _:
-                _make(books, block, change, is_trial)
+                _amend(books, change, lambda terms: _make(books, block, terms, is_trial))
     effective = max(effective, seats.finish())
     needs_regulator = bool(regulators) and not any(has_role(books, member, Role.REGULATOR) for member in regulators)
     if needs_regulator and not block.has(Gate.PAGED_ENACTMENT):
@@ -172,6 +175,14 @@ def make_changes(
     if needs_regulator and block.has(Gate.PAGED_ENACTMENT):  # Last, so that a trial has checked all else.
         members.find_regulator(books, searched_to)
     return min(effective, U64_MAX)
+
+
+def _amend(books: Books, change: Change, make: Callable[[Any], None]) -> None:
+    """Make a change. A guarded amendment is refused if another has changed its record since it was written."""
+    if is_guarded(change):
+        apply_guarded(books, change, CHANGE_TERMS, make)
+    else:
+        make(change)
 
 
 def _make(books: Books, block: BlockContext, change: Change, is_trial: bool) -> None:

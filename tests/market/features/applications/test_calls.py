@@ -54,9 +54,9 @@ def test_a_payment_stays_only_if_it_is_accepted_in_full(sandbox):
     assert raised.value.code == "insufficient_free"
 
 
-@pytest.mark.parametrize("pay", ["25 EUR@BANK", {CASH: 2.5}, {CASH: "25"}, {CASH: -1}, {CASH: True}])
-def test_a_payment_counts_smallest_units(sandbox, pay):
-    with pytest.raises(InvalidInput, match="is not a payment"):
+@pytest.mark.parametrize("pay", ["25 EUR@BANK", {CASH: 2.5}, {CASH: "2.5"}, {CASH: -1}, {CASH: True}])
+def test_an_invalid_payment_is_refused(sandbox, pay):
+    with pytest.raises(InvalidInput, match=r"is not a payment|has 0 decimals|amounts are positive"):
         sandbox.call("look", by="alice", pay=pay)
 
 

@@ -4,6 +4,7 @@ from copy import copy
 from dataclasses import replace
 
 import pytest
+import trio
 
 from p2pledger.client.api.proposals import ProposalFile, change_text, change_to_table
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
@@ -18,6 +19,7 @@ from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.changes import AssetCap, SeatValidator, UnseatValidator
 from p2pledger.primitives.market.cross_ledger import CheckpointLink, ReportFork, TradeVote
 from p2pledger.primitives.notation.values import Names
+from tests.client.api.amended_records import Client
 from tests.market.features.cross_ledger.ledgers import (
     SEATED,
     certificate_of,
@@ -29,7 +31,7 @@ from tests.market.features.cross_ledger.ledgers import (
     unlinked,
 )
 from tests.market.features.governance.council import decree, proposal
-from tests.market.market_world import CASH, DAY_MS
+from tests.market.market_world import CASH, DAY_MS, founded
 from tests.market.small_market import altered
 
 THIEVES = Validators.of(0, [seat("thieves", name) for name in SEATED])
@@ -277,6 +279,7 @@ def test_a_link_needs_a_vote_and_sound_terms():
 def test_a_link_is_written_in_a_proposal_file():
     change, names = unlinked("B").link(caps=(AssetCap(CASH, 150),)), Names(decimals={CASH: 2})
     table = change_to_table(change.encode(), names)
-    made = ProposalFile({"title": "a link", "change": [table]}).proposal(bytes(32), bytes(16), names)
+    file = ProposalFile({"title": "a link", "change": [table]})
+    made = trio.run(file.proposal, Client(founded(rules_version=9)), bytes(32), bytes(16), names)
     assert made.options[0].changes == (change.encode(),)
     assert "caps=CNY@ICBC:1.50" in change_text(change.encode(), names)

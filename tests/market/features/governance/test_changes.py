@@ -15,7 +15,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Default, Method, Question
 from p2pledger.primitives.market.parties import DropPermission, Effect, RoleNumber, SetPermission
-from p2pledger.primitives.schema.forms import schema_of
+from p2pledger.primitives.schema.amendments import stated_fields
 from tests.market.features.governance.council import VOTERS, accept, council, enact, proposal, propose, rules, told
 from tests.market.market_world import BOND, DAY_MS, START_MS, account
 from tests.market.small_market import key
@@ -154,6 +154,8 @@ def test_the_manual_lists_the_changes_by_code_with_their_fields():
     for (name, fields, questions), (_, kind) in zip(rows, sorted(to.CHANGES.items()), strict=True):
         assert (name, questions) == (to.change_name(kind), ", ".join(one.name.lower() for one in kind.asks))
         listed = (
-            [field.name for field in SetPermission.form[1:]] if kind is to.SetPermission else re.findall(r"\w+", fields)
+            [field.name for field in stated_fields(SetPermission)[1:]]
+            if kind is to.SetPermission
+            else re.findall(r"\w+", fields)
         )
-        assert listed == [field.name for field in schema_of(kind)]
+        assert listed == [field.name for field in stated_fields(kind)]

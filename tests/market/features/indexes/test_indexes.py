@@ -23,6 +23,7 @@ from p2pledger.market.reading.indexes import IndexPage, change_entries, stored_e
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import IssueClaim
 from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.responses.views import InstructionList, ReasonList, unpack
@@ -90,8 +91,10 @@ def arguments_of(name, own):
         known["name"] = ""
     if name == "nearest_party":
         known["name"] = "alise"
-    if name == "present_terms":
-        known["amendment"] = encode(IssueClaim(DAVE, ALICE, "country").values())
+    if name == "amended_terms":
+        return False, IssueClaim.code, encode((DAVE, ALICE, "country"))
+    if name == "expected_terms":
+        return (encode(TakeOffer(DAVE, DAVE, 1).values()),)
     return tuple(
         known.get(each.name, 0 if each.name in numbers else b"" if each.name == "after" else DAVE)
         for each in ARGUMENTS[name]
