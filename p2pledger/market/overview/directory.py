@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -11,6 +12,7 @@ from p2pledger.market.catalogue import RULES
 from p2pledger.market.conditions.parties import Owner, signer_of
 from p2pledger.market.holdings.due import Parked
 from p2pledger.market.reading.access import PAGE, Reading, operations_of, optional
+from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.readers import is_closed, keepers_of, wants_closed
 from p2pledger.market.reading.redaction import Redacted
 from p2pledger.market.reading.similar_names import candidate_parties
@@ -25,6 +27,7 @@ from p2pledger.primitives.schema.forms import Blob, ListOf, Operation
 __all__ = ["directory", "readers", "signers"]
 
 IDENTIFIERS: Final = ListOf("identifiers", Blob("identifier", 16, 32), 1, MAX_LABELS)
+_MAX_SCANNED_PARTIES: Final = 5_000
 _PRIVATE: Final[Mapping[int, Callable[[bytes], bool]]] = {
     **dict.fromkeys((Table.CONTRACTS, Table.REPOS, Table.CREDIT), lambda key: False),
     Parked.table: lambda key: key[0] != Parked.kind,
@@ -37,13 +40,12 @@ def directory(read: Reading, fields: Fields) -> Directory:
     Only readers with full access see the owners of these accounts; others find their own among their positions.
     """
     after = optional(fields, "after")
-    lines: dict[bytes, DirectoryLine] = {}
-    for key, party in read.books.rows(Party, after=after or None):
-        if len(lines) == PAGE:
-            break
-        lines[key] = _party_line(key, party)
-    last = max(lines) if len(lines) == PAGE else b"\xff" * 32
-    for key, row in read.books.rows(Owner, after=after or None) if read.scope.reads_all else ():
+    parties, cursor = page_of_parties(read, after, PAGE)
+    lines = {key: _party_line(key, party) for key, party in parties}
+    if not read.scope.reads_all:
+        return Directory(tuple(lines.values()), cursor)
+    last = cursor or b"\xff" * 32
+    for key, row in read.books.rows(Owner, after=after or None):
         if key > last or len(lines) == 2 * PAGE:
             break
         lines.setdefault(key, DirectoryLine(key, "", (), "", "", row.owner))
@@ -51,10 +53,27 @@ def directory(read: Reading, fields: Fields) -> Directory:
     return Directory(tuple(ordered), ordered[-1].account if len(ordered) == PAGE else b"")
 
 
+def page_of_parties(read: Reading, after: bytes, limit: int) -> tuple[list[tuple[bytes, Party]], bytes]:
+    """Return up to ``limit`` parties that the reader may list, and the next page's cursor; empty after the last page.
+
+    A page can be short or empty, since it ends after a fixed number of hidden investors.
+    """
+    pager = Pager(read, max_rows=max(_MAX_SCANNED_PARTIES, limit + 1))
+    scanned = pager.rows(_unfiltered(read).rows(Party, after=after or None))
+    found = list(islice(((key, party) for key, party in scanned if read.scope.lists(key)), limit + 1))
+    return found[:limit], found[limit - 1][0] if len(found) > limit else pager.next
+
+
+def _unfiltered(read: Reading) -> Books:
+    """Return the state for a caller that bounds its scan of the parties, and then applies ``Reader.lists``."""
+    return read.books if read.scope.is_guest else Books(read.version)
+
+
 def nearest_party(read: Reading, fields: Fields) -> Directory:
     """Return the party that a mistyped name most probably means, if one is found."""
     text = fields.text("name", most=MAX_PARTY_NAME_BYTES)
-    candidates = candidate_parties(read.books, text)
+    found = candidate_parties(_unfiltered(read), text)
+    candidates = {name: account for name, account in found.items() if read.scope.lists(account)}
     name = nearest_name(text, candidates)
     if name is None or (party := read.books.row(Party, candidates[name])) is None:
         return Directory((), b"")

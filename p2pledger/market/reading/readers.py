@@ -1,8 +1,9 @@
 """Read access control for all queries, views, rows, blocks, batches and events.
 
-**Open or closed.** A network starts open: every admitted client reads everything. A register's keeper votes to close it
+**Open or closed.** In an open network, every admitted client reads everything. A register's keeper votes to close it
 by a claim about itself: topic ``readers``, value ``entitled``, no expiry. While more than half of the keepers have this
-claim, the network is *closed*, and each client reads only its own data. The decision is ledger state, so every node
+claim, the network is *closed*, and each client reads only its own data. The parameter ``starts_closed`` makes these
+claims in the genesis, and decides alone while there is no register. The decision is ledger state, so every node
 applies it from the same block, including restarted and new nodes, and block execution is unaffected. No change of seats
 or keepers opens a network (``features/governance/keepers.py``).
 
@@ -17,9 +18,10 @@ or keepers opens a network (``features/governance/keepers.py``).
     regulators, auditors                        everything
     a validator or reader, by its node key      everything: its node holds it anyway
     a node's operator, by that node's key       everything that this node serves
-    everybody                                   assets, parties with their names and roles, calendars, rules, supply,
-                                                validators, headers and certificates; the outcome of a transaction,
-                                                given its identifier; any proof handed to them
+    an investor's sponsor, brokers, custodians  that investor, in lists, searches and suggestions
+    everybody                                   assets, the other parties, calendars, rules, supply, validators, headers
+                                                and certificates; an investor, given its name or account; the outcome
+                                                of a transaction, given its identifier; any proof handed to them
 
 In every network, an omnibus account's beneficiaries are visible only to entitled readers (``conditions/custody.py``).
 All this concerns clients: a node receives every block, and ``network/admission.py`` decides which nodes may connect.
@@ -48,26 +50,30 @@ from typing import TYPE_CHECKING, Final
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
-from p2pledger.engine.ledger.tables import Asset, Party, Register, Table
+from p2pledger.engine.ledger.parameters_in_force import KEYS
+from p2pledger.engine.ledger.tables import NOBODY, Asset, ParameterRow, Party, Register, Table
 from p2pledger.market.conditions.claims import Claim, topic_key
 from p2pledger.market.conditions.cross_ledger import Checkpoint, VoteRow
-from p2pledger.market.conditions.custody import SUPERVISORS, entitled_to, is_supervisor
-from p2pledger.market.conditions.lookalikes import NameKind, owner_of
-from p2pledger.market.conditions.membership import is_reader
+from p2pledger.market.conditions.custody import SUPERVISORS, Beneficiary, entitled_to, is_supervisor
+from p2pledger.market.conditions.lookalikes import Lookalike, NameKind, owner_of
+from p2pledger.market.conditions.membership import acting_for, is_reader
 from p2pledger.market.conditions.parties import (
     SubAccount,
     SubAccountByCustomer,
     SubAccountByOmnibus,
     customer_of,
     holder_of,
+    live_accounts_of,
+    owned_accounts,
     party_named,
 )
 from p2pledger.market.reading.guests import GUEST_TABLES, INVITED_TABLES, may_have_guests
 from p2pledger.market.reading.member_keys import MemberKeys
-from p2pledger.market.reading.redaction import Redacted, Unlisted
+from p2pledger.market.reading.redaction import Filtered, Redacted, Unlisted
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import genesis_account_id
 
 __all__ = [
@@ -123,9 +129,11 @@ def wants_closed(books: Books, keeper: bytes) -> bool:
 
 def is_closed(books: Books) -> bool:
     """Return whether the network is closed, so that clients read only the data that they are entitled to."""
-    if books.is_empty(Table.CLAIMS):
+    if books.is_empty(Table.CLAIMS) and not books.is_empty(Table.REGISTERS):
         return False
-    keepers = keepers_of(books)
+    if not (keepers := keepers_of(books)):
+        row = books.row(ParameterRow, KEYS["starts_closed"])
+        return row is not None and bool(row.value)
     return 2 * sum(wants_closed(books, keeper) for keeper in keepers) > len(keepers)
 
 
@@ -158,6 +166,7 @@ class Reader:
         self._is_outdated = is_outdated and key != node_key
         self._books = Books(state)
         self._remembered: dict[tuple[bytes, bytes | None], str] = {}
+        self._sponsors: dict[bytes, bool] = {}
         self._genesis = genesis
         is_operator = key == node_key != b""
         self.is_guest = not is_operator and self._is_guest(state)
@@ -233,16 +242,42 @@ class Reader:
         return Redacted(self.listed(state), {Table.OWNERS: knows, Table.PARTY_ACCOUNTS: lambda key: knows(key[32:])})
 
     def listed(self, state: Readable) -> Readable:
-        """Return a state whose list of parties is the one that the reader may see. A guest's has members and itself."""
-        if not self.is_guest:
+        """Return a state in which a scan finds only the parties that ``lists`` accepts. All can be read by key."""
+        if self.reads_all:
             return state
+        if self.is_guest:
+            return Unlisted(state, Table.PARTIES, lambda: (*self.parties(), *self._members))
+        return Filtered(state, Table.PARTIES, self.lists)
 
-        def parties() -> Iterator[bytes]:
-            yield from self.parties()
-            if self._genesis is not None:
-                yield from MemberKeys.of(self._genesis).accounts(self._books)
+    def lists(self, account: bytes) -> bool:
+        """Return whether a party may appear to a reader that has not named it. True for an account that is no party.
 
-        return Unlisted(state, Table.PARTIES, parties)
+        A guest finds the members and itself. A member finds every party, except investors with whom it has no business.
+        """
+        if self.reads_all or (party := party_named(self._books, account)) is None:
+            return True
+        if self.is_guest:
+            return account in self._members or account in self.parties()
+        if party.roles != (Role.INVESTOR,) or party.sponsor == NOBODY or account in self._members:
+            return True
+        if self._acts_for(party.sponsor) or account in self._beneficiaries:
+            return True
+        return any(self._because(each, None) for each in owned_accounts(self._books, account))
+
+    def _acts_for(self, sponsor: bytes) -> bool:
+        if sponsor not in self._sponsors:
+            self._sponsors[sponsor] = self.signs_for(acting_for(self._books, sponsor))
+        return self._sponsors[sponsor]
+
+    @cached_property
+    def _members(self) -> frozenset[bytes]:
+        return frozenset(() if self._genesis is None else MemberKeys.of(self._genesis).accounts(self._books))
+
+    @cached_property
+    def _beneficiaries(self) -> frozenset[bytes]:
+        """The parties that have a share in one of the reader's own omnibus accounts."""
+        accounts = (each for party in self.parties() for each in live_accounts_of(self._books, party))
+        return frozenset(key[48:] for account in accounts for key, _ in self._books.rows(Beneficiary, account))
 
     def party_entry(self, account: bytes, party: Party) -> Party:
         """Return a party's entry as the reader may see it. Of another party, a guest gets the name and roles."""
@@ -297,6 +332,11 @@ class Reader:
             return True
         if table == Table.LEDGER_LINKS and beside[0] == VoteRow.kind:
             return False
+        if table == Table.PARTIES and not self.is_guest:
+            return self.lists(beside)
+        if table == Table.LOOKALIKES and not self.is_guest:
+            row = self._books.row(Lookalike, beside)
+            return row is not None and self.lists(row.owner)
         return self._audience(table) is not Tells.NAMED and self.may_read_row(table, beside)
 
     def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
@@ -379,8 +419,10 @@ class Reader:
         return is_validator or is_reader(self._books, self.key)
 
     def _audience(self, table: int) -> Tells | Keyed:
+        if self.is_guest and table == Table.PARTIES:
+            return Keyed((0,))  # A proof would show the whole entry.
         if self.is_guest and TABLES[table] is Tells.PUBLIC and table not in GUEST_TABLES:
-            return _PARTY_TABLES.get(table, Tells.ALL)
+            return Tells.ALL
         return TABLES[table]
 
     def _all_because(self, state: Readable) -> str:
@@ -498,7 +540,7 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.HOLDINGS: Keyed((16,), of_asset=True),
         Table.LOCKS: Keyed((16, 48), of_asset=True),
         Table.REGISTERS: Tells.PUBLIC,
-        Table.PARTIES: Tells.PUBLIC,
+        Table.PARTIES: Tells.NAMED,
         Table.VALIDATORS: Tells.PUBLIC,
         Table.REPLAY: Tells.NAMED,
         Table.NATIVE: Keyed((0,)),
@@ -514,7 +556,7 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.BENEFICIARIES: Tells.ALL,
         Table.PERMISSIONS: Tells.PUBLIC,
         Table.INSTRUMENTS: Tells.PUBLIC,
-        Table.LOOKALIKES: Tells.PUBLIC,
+        Table.LOOKALIKES: Tells.NAMED,
         Table.ACCREDITATIONS: Tells.PUBLIC,
         Table.VENUES: Tells.PUBLIC,
         Table.HOLDER_RULES: Tells.PUBLIC,
@@ -559,5 +601,3 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
     }
 )
 """The audience of each table's rows. A table marked ALL is read through views, which filter each line."""
-_PARTY_TABLES: Final[Mapping[int, Tells | Keyed]] = {Table.PARTIES: Keyed((0,)), Table.LOOKALIKES: Tells.NAMED}
-"""The audience of the parties' entries and names among guests."""

@@ -34,10 +34,20 @@ class Redacted:
         return found[:limit]
 
 
+class Filtered(Redacted):
+    """A state in which a scan of one table skips the keys that ``shows`` rejects. Every row can be read by its key."""
+
+    def __init__(self, state: Readable, table: int, shows: Callable[[bytes], bool]) -> None:
+        super().__init__(state, {table: shows})
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        return self._state.get(table, key)
+
+
 class Unlisted:
     """A state in which a scan of one table finds only the ``listed`` keys. Its other rows can still be read by key.
 
-    Unlike with ``Redacted``, the cost of a scan does not grow with the number of hidden rows.
+    Unlike with ``Filtered``, the cost of a scan does not grow with the number of hidden rows.
     """
 
     def __init__(self, state: Readable, table: int, listed: Callable[[], Iterable[bytes]]) -> None:

@@ -30,9 +30,14 @@ def candidate_parties(books: Books, text: str) -> dict[str, bytes]:
     variants = islice(_variants(skeleton(text[:MAX_PARTY_NAME_BYTES])), _MAX_VARIANTS)
     rows = (books.row(Lookalike, key_of_skeleton(NameKind.PARTY, each)) for each in variants)
     for account in (owner_of(books, NameKind.PARTY, text), *(row.owner for row in rows if row)):
-        if account and (party := books.row(Party, account)):
+        if account and (party := listed_party(books, account)):
             found[party.name] = account
     return found
+
+
+def listed_party(books: Books, account: bytes) -> Party | None:
+    """Return a party's entry if a scan finds it. A reader's state hides investors from scans, but not from lookups."""
+    return next((party for _, party in books.rows(Party, account)), None)
 
 
 def _variants(name: str) -> Iterator[str]:

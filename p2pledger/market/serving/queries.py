@@ -250,7 +250,7 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     if table not in KEY_WIDTHS:
         raise NoAnswer("bad_arguments", f"there is no table {table}")
     reader.require_table(table)
-    if reader.is_guest and table in (Table.PARTIES, Table.LOOKALIKES):
+    if not reader.reads_all and table in (Table.PARTIES, Table.LOOKALIKES):
         return _named_party_row(state, table, fields, reader)
     if reader.is_guest and table == SuccessorRow.table:
         return _governance_rows(state, fields, reader)
@@ -271,7 +271,7 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
 
 
 def _named_party_row(state: State, table: int, fields: Fields, reader: Reader) -> answers.RowsAnswer:
-    """Answer a guest's lookup of one party or name. It gets the row whose key is the cursor plus one, and no other."""
+    """Answer a reader that may not list the parties. It gets the row whose key is the cursor plus one, and no other."""
     width = KEY_WIDTHS[table]
     after, limit = _after(fields, width), fields.integer("limit", most=_PAGE)
     if limit != 1 or after == b"\xff" * width:

@@ -429,7 +429,7 @@ def _assets(source: Source) -> Iterator[Row]:
 def _parties(source: Source) -> Iterator[Row]:
     selection = source.selection
     for key, row in source.books.rows(Party):
-        if selection.party in (b"", key):
+        if key == selection.party or (not selection.party and (source.scope is None or source.scope.lists(key))):
             yield selection.last, key.hex(), row.name, ",".join(row.roles), row.lei or None, row.country or None
 
 

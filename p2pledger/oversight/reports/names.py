@@ -8,6 +8,7 @@ from dataclasses import replace
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.market.conditions.parties import holder_of, party_named
+from p2pledger.market.reading.similar_names import listed_party
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text, suggest_account, suggest_name
@@ -33,7 +34,7 @@ def find_party(books: Books, text: str) -> bytes:
     if re.fullmatch(f"[0-9a-fA-F]{{{MIN_ACCOUNT_DIGITS},63}}", text):
         keys = (key for key, _ in books.rows(Account, bytes.fromhex(text[: len(text) // 2 * 2])))
         begun = (key for key in keys if key.hex().startswith(text.lower()))
-        found = tuple(key for key in begun if len(text) >= UNGUESSABLE_DIGITS or party_named(books, key))
+        found = tuple(key for key in begun if len(text) >= UNGUESSABLE_DIGITS or listed_party(books, key))
         names = replace(names, prefixes={text.lower(): found})
     if (account := names.find_account(text)) and books.account(account) is not None:
         return account

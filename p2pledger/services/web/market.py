@@ -6,9 +6,10 @@ from heapq import nlargest
 from itertools import islice
 from typing import Annotated, Final
 
-from p2pledger.engine.ledger.tables import Asset, Holding, Party, Table
+from p2pledger.engine.ledger.tables import Asset, Holding, Table
 from p2pledger.market.conditions.instruments import InstrumentRow, circulating
 from p2pledger.market.features.instruments.face_values import FaceValueRow
+from p2pledger.market.overview.directory import page_of_parties
 from p2pledger.market.reading.frozen import frozen_amount
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -185,10 +186,9 @@ def _readable(look: ReadContext, asset: bytes) -> Asset:
 
 
 def parties(look: ReadContext, after: After = b"", limit: Limit = 100) -> Parties:
-    """All parties, in the order of their accounts."""
-    found = list(islice(look.read.books.rows(Party, after=after or None), limit + 1))
-    lines = tuple([PartyLine(key, row.name, row.roles, row.lei, row.country) for key, row in found[:limit]])
-    return Parties(lines, lines[-1].account if len(found) > limit else b"")
+    """The parties, in the order of their accounts. A closed network omits the investors of other firms."""
+    found, cursor = page_of_parties(look.read, after, limit)
+    return Parties(tuple([PartyLine(key, row.name, row.roles, row.lei, row.country) for key, row in found]), cursor)
 
 
 def actions(look: ReadContext, asset: AssetName) -> Actions:

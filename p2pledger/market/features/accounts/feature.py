@@ -27,7 +27,8 @@ _IMMEDIATE: Final = NotApplicable("its operations take effect at once, and leave
 
 
 def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
-    return (read.name(account) and not read.scope.is_guest) or read.scope.may_read(account)
+    is_listed = read.name(account) and not read.scope.is_guest and read.scope.lists(account)
+    return is_listed or read.scope.may_read(account)
 
 
 ACCOUNTS: Final = Feature(

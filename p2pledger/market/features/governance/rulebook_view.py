@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import parameters_by_name
 from p2pledger.engine.ledger.rules_in_force import next_activation
 from p2pledger.engine.ledger.tables import NOBODY, Party, Register, ValidatorsRow, validators_key
@@ -96,7 +97,8 @@ def _voting(read: Reading) -> Iterator[RuleLine]:
 
 def _members(read: Reading) -> Iterator[RuleLine]:
     """Yield the members and readers. Parties that are only investors are left out, since there may be millions."""
-    parties = [(row.name, key, row) for key, row in read.books.rows(Party) if row.roles != (Role.INVESTOR,)]
+    rows = Books(read.version).rows(Party)  # The reader's state would check each investor, only for it to be dropped.
+    parties = [(row.name, key, row) for key, row in rows if row.roles != (Role.INVESTOR,)]
     parties.sort(key=lambda party: party[:2])
     for name, account, row in parties:
         yield _line("members", name, roles=row.roles, expelled=is_expelled(read.books, account))
