@@ -21,6 +21,7 @@ from p2pledger.cli.output import command, emit, say
 __all__ = ["app"]
 
 _LEAVE_WITHIN_S = 5.0
+_LINK_HOURS = 8
 
 app = typer.Typer(invoke_without_command=True)
 
@@ -47,7 +48,7 @@ def web(
         bool | None,
         typer.Option(
             "--members-only/--anybody",
-            help="Whether readers need a member's token. By default they do with --host, --name, --prefix or --proxy.",
+            help="Whether readers need a token. By default they do, except on a development cluster's own machine.",
         ),
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -67,7 +68,7 @@ def web(
     """Serve the explorer and the HTTP API.
 
     It runs until Ctrl-C, beside a node that keeps an index (see 'p2pledger docs http-api').
-    SIGHUP reloads the TLS files.
+    At a terminal it prints a link that signs you in as the institution. SIGHUP reloads the TLS files.
 
     \b
     Example: p2pledger node web --port 8080
@@ -80,10 +81,13 @@ def web(
     require_installed()
     import logging
     import os
+    import sys
     import threading
+    from dataclasses import replace
 
     import trio
 
+    from p2pledger.engine.directory.config import load_config
     from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.tls import server_tls
@@ -99,10 +103,12 @@ def web(
         if certificate:
             traffic.replace_tls(server_tls(certificate, key or certificate, authority))
 
-    if members_only is None:
-        members_only = bool(names or prefix or proxies) or host not in ("127.0.0.1", "::1", "localhost")
-    reach = Reach.of(names or (), prefix, proxies or (), members_only=members_only)
+    is_local = host in ("127.0.0.1", "::1", "localhost") and not (names or prefix or proxies)
+    reach = Reach.of(names or (), prefix, proxies or ())
     folder = folder_of(directory, node)
+    if members_only is None:
+        members_only = not (is_local and load_config(folder).serves_parties)
+    reach = replace(reach, members_only=members_only)
 
     runner, ended = Runner("web", metrics), trio.Event()
 
@@ -114,6 +120,11 @@ def web(
 
     def listening(address: str) -> None:
         say(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
+        # A log is read by more people than the key file, so it never gets a token.
+        if members_only and is_local and sys.stderr.isatty() and (token := _own_token(directory, folder.name)):
+            say(f"This link signs you in for {_LINK_HOURS} hours. Keep it to yourself:\n{address}/#token={token}")
+        elif members_only:
+            say("To sign in, choose your key file in the explorer, or run 'p2pledger node web token --as NAME'.")
         runner.on_stop = stop
         runner.notify_started()
 
@@ -124,6 +135,31 @@ def web(
     give_way()
     runner.on_reload = load_tls
     runner.run(run, logging.INFO)
+
+
+def _own_token(directory: Path, node: str) -> str:
+    """Return a token of the institution's member key; empty unless that key is here and signs without a prompt."""
+    import time
+
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.primitives.errors import P2PLedgerError
+    from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.names import genesis_account_id
+    from p2pledger.services.web.tokens import Token
+
+    try:
+        institution = Institution.load(directory)
+        keypair = KeyFile.load(institution.member_key_file).keypair
+    except P2PLedgerError:
+        return ""
+    if type(keypair) is not Keypair:
+        return ""
+    name = institution.card.name
+    name = name if len(name.encode()) <= 64 else genesis_account_id(name).hex()
+    until_ms = time.time_ns() // 1_000_000 + _LINK_HOURS * 3_600_000
+    return Token(load_genesis(directory).network_id, keypair.public_key, name, node, until_ms).signed(keypair)
 
 
 @app.command()

@@ -23,6 +23,14 @@ function target(path, parameters = {}) {
 export const token = () => sessionStorage.getItem("token") ?? "";
 export const setToken = (text) => sessionStorage.setItem("token", text.trim());
 
+/** The link that `node web` prints has its token in the fragment, which a browser sends to no server. */
+export function takeTokenFromLink() {
+  const found = /^#token=([\w-]+)$/.exec(location.hash);
+  if (!found) return;
+  setToken(found[1]);
+  history.replaceState(null, "", location.pathname + location.search);
+}
+
 /** The frame shows a warning while the node is not current. */
 export const markStale = (isStale) => document.body.toggleAttribute("data-stale", isStale);
 

@@ -1,7 +1,7 @@
 // The frame around all pages: it shows the page that the address names.
 
 import { address, at, go, here, place } from "./address.js";
-import { get, token } from "./api.js";
+import { get, takeTokenFromLink, token } from "./api.js";
 import { h, show } from "./dom.js";
 import { EXTENSIONS } from "./extensions.js";
 import { healthBanner, watchHealth } from "./health.js";
@@ -73,6 +73,7 @@ const main = h("main", { id: "main" });
 let leave = new AbortController();
 
 async function navigate({ isFirst = false } = {}) {
+  takeTokenFromLink();
   leave.abort();
   leave = new AbortController();
   const { signal } = leave;
