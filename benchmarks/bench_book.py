@@ -40,8 +40,10 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.exchange.rows import Ticker, Uncrossing, ticker_of
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES
@@ -91,6 +93,8 @@ class Ledger:
                 for name, of in roles.items()
             ),
             registers=(Register("CSDC", "csdc", "securities"), Register("ICBC", "icbc", "cash")),
+            parameters=Parameters(),
+            rules=FIRST_RULES,
         ).check()
         self.spec, self.version, self.height = Chainspec.of(genesis), genesis_state(genesis), 0
         self.salts, self.expected = random.Random(0), set[int]()

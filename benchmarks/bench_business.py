@@ -46,9 +46,10 @@ from p2pledger.load.trades import isin_of
 from p2pledger.storage.index import Index
 
 from p2pledger import core
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Block, Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.work import COSTS
@@ -105,6 +106,8 @@ class Market:
             validators=(Validator(KEYS[CSDC].public_key, 1, "csdc"),),
             members=tuple(Member(name, Policy.of(KEYS[account_named(name)].public_key), ROLES[name]) for name in ROLES),
             registers=tuple(Register(name.upper(), name, name) for name in ("ccdc", "csdc", "icbc")),
+            parameters=Parameters(),
+            rules=FIRST_RULES,
         ).check()
         self.spec, self.state, self.last = Chainspec.of(genesis), genesis_state(genesis), genesis.block
         self.now_ms, self.random, self._salts = genesis.time_ms + 9 * HOUR_MS, Random(1), count(1)

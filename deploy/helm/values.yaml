@@ -95,7 +95,7 @@ serviceAccount:
   annotations: {} # Such as a cloud role for the export.
 
 networkPolicy:
-  enabled: false
+  enabled: true
   # Lists of NetworkPolicy peers for node, web, fix, keeper, mintette and metrics. An empty list admits nobody. Without
   # a list, anybody reaches an institution's service, and only the release's own pods reach any other port.
   from: {}
@@ -133,8 +133,8 @@ clusterDomain: cluster.local
 testNetwork:
   enabled: false
   validators: 4
-  rules: 6 # Of the genesis. Every start computes the genesis again, so this default never changes.
-  parameters: {} # Of the genesis, such as block_interval_ms.
+  rules: null # Of the genesis. By default the newest at the installation.
+  parameters: {} # Of the genesis, such as block_interval_ms. The defaults are those of 'network genesis draft'.
   seed: "" # All keys follow from it. By default it is random; tools that only render the chart must set it.
   load:
     generators: 0 # At most one for each validator.

@@ -29,7 +29,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
     with market_in(tmp_path) as market:
         market.init("A", *KEEPER, "--index")
         market.init("B", "--kind", "client", "--role", "broker")
-        market.found(["A", "B"])
+        market.found(["A", "B"], "--access", "open")
         market.set("A", index_port=(port := int(market.address().partition(":")[2])))
         market.start("A")
         market.healthy("A")

@@ -80,7 +80,7 @@ def test_founders_are_told_which_parameters_need_a_vote():
         FoundingFile.make({"name": "bonds", "time_ms": 0}, {"block_work": 500_000}, ())
 
 
-def test_a_draft_recommends_retention_and_states_it_only_if_it_is_set(p2pledger: Command, tmp_path: Path, monkeypatch):
+def test_a_draft_states_its_retention_and_warns_of_none(p2pledger: Command, tmp_path: Path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert (
         p2pledger(
@@ -90,8 +90,8 @@ def test_a_draft_recommends_retention_and_states_it_only_if_it_is_set(p2pledger:
     )
     for name, days in (("off.toml", 0), ("on.toml", 2)):
         done = p2pledger("genesis", "draft", name, "alpha/card.toml", "--name", "a", "--set", f"retention_days={days}")
-        assert ("recommended: set retention_days" in done.talk) is not bool(days)
-        assert ("retention_days" in Path(name).read_text(encoding="utf-8")) is bool(days)
+        assert ("the state keeps every finished record" in done.talk) is not bool(days)
+        assert f"retention_days = {days}" in Path(name).read_text(encoding="utf-8")
         assert FoundingFile.load(Path(name)).genesis.parameters.retention_days == days
 
 

@@ -95,7 +95,7 @@ def by_institution(tmp_path):
     with market_in(tmp_path) as market:
         market.init("broker-1", "--role", "depository", "--role", "bank", "--register", "CSDC", "--register", "ICBC")
         market.init("broker-2", "--kind", "client", "--role", "broker")
-        market.found(["broker-1", "broker-2"])
+        market.found(["broker-1", "broker-2"], "--set", "accredited_issuers=0")
         market.start("broker-1")
         market.healthy("broker-1")
         with sync.connect(tmp_path / "broker-1") as ledger:

@@ -309,7 +309,7 @@ def test_a_validator_and_an_observer_take_part_in_a_network_of_processes(pair):
             async with aio.run_node(pair.home / "R") as observer:
                 assert (await observer.status()).state == "following"
                 (await observer.ledger.transfer("R", "B", "EUR@BANK", "2.50")).check()
-                assert str((await observer.ledger.holdings("B"))["EUR@BANK"]) == "2.50"
+                assert str((await observer.ledger.holdings("R"))["EUR@BANK"]) == "6.50"
 
     pair.init("R", "--kind", "reader", "--role", "broker")
     pair.at("R", "node", "join", pair.network)

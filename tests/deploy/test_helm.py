@@ -12,6 +12,7 @@ import pytest
 
 import p2pledger
 from p2pledger.engine.server import safety_stop
+from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.cluster.institutions.market import market_in, ok
 from tests.deploy.control_plane import CHART, PROGRAMS, ControlPlane, helm
 from tests.deploy.kubelet import DOMAIN, Kubelet, has_namespaces
@@ -120,7 +121,7 @@ def test_a_companys_settings_reach_the_pod_and_its_services(plane: ControlPlane)
     }
 
     def install(**policy: object) -> tuple[dict[tuple[int, ...], object], list[object]]:
-        plane.install("firm", values | {"networkPolicy": {"enabled": True, **policy}})
+        plane.install("firm", values | {"networkPolicy": policy})
         spec = plane.named("networkpolicies", "apis/networking.k8s.io/v1")["firm"]["spec"]
         rules = {tuple(sorted(x["port"] for x in rule["ports"])): rule.get("from") for rule in spec["ingress"][1:]}
         return rules, spec.get("egress", [])[2:]
@@ -144,6 +145,25 @@ def test_a_companys_settings_reach_the_pod_and_its_services(plane: ControlPlane)
     assert pins == {"node": ["/run/p2pledger/pin", "/run/p2pledger/pin/pin"], "web": [], "fix": both, "admin": both}
     assert balancer.items() <= service["spec"].items()
     assert [service["spec"]["ports"][0][name] for name in ("port", "targetPort", "nodePort")] == [443, 7400, 30_400]
+
+
+@pytest.mark.slow
+def test_a_test_network_keeps_the_founding_defaults_of_its_installation(plane: ControlPlane) -> None:
+    def install() -> dict[str, dict[str, object]]:
+        plane.install("kept", {"testNetwork": {"enabled": True, "validators": 1}}, "--force-conflicts")
+        return json.loads(plane.named("configmaps")["kept"]["data"]["plan.json"])
+
+    plan = install()
+    assert (plan["test_network"]["rules"], plan["test_network"]["defaults"]["starts_closed"]) == (NEWEST_RULES, 1)
+    assert install() == plan
+    plan["test_network"]["rules"] = 6
+    del plan["test_network"]["defaults"]  # As the chart of 0.7.0 wrote it.
+    earlier = plane.named("configmaps")["kept"]
+    earlier["data"]["plan.json"] = json.dumps(plan)
+    path = f"/api/v1/namespaces/{earlier['metadata']['namespace']}/configmaps/kept"
+    assert plane.call("PUT", path, earlier)[0] == 200
+    for _ in range(2):
+        assert install()["test_network"] == plan["test_network"] | {"defaults": {}}
 
 
 @pytest.mark.slow

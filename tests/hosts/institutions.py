@@ -81,7 +81,8 @@ def found(options: Mapping[Institution, Sequence[str]], *parameters: str) -> Non
     secretary = founders[0]
     each(founders, lambda one: one.init(*options[one]))
     cards = [secretary.receive(one.directory / "card.toml", f"{one.name}.toml") for one in founders]
-    secretary("genesis draft founding.toml", *cards, *(f"--set={one}" for one in parameters), name="bond market")
+    settings = (f"--set={one}" for one in parameters)
+    secretary("genesis draft founding.toml", *cards, "--access=open", *settings, name="bond market")
 
     def sign(one: Institution) -> str:
         one("genesis sign", one.receive(secretary.host.folder / "founding.toml"), out=f"{one.name}.signature")

@@ -23,6 +23,7 @@ from p2pledger.engine.ledger.trade_records import stored_table
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.market.history.report import movements
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
@@ -79,6 +80,7 @@ def genesis() -> Genesis:
             Register("BANK", "bank", "cash at the bank"),
         ),
         parameters=PARAMETERS,
+        rules=FIRST_RULES,
     ).check()  # fmt: skip
 
 

@@ -10,8 +10,10 @@ import msgpack
 
 from p2pledger import core
 from p2pledger.primitives.chain import messages
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import (
     Define,
     Issue,
@@ -104,6 +106,8 @@ def genesis() -> Genesis:
             Member("alice", POLICY),
         ),
         registers=(Register("CSDC", "csdc", "the register"),),
+        parameters=Parameters(),
+        rules=FIRST_RULES,
     )
 
 

@@ -23,6 +23,7 @@ from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
 from p2pledger.engine.server.reading_key import hide_retired_keys, write_public_key, write_reading_key
 from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.chain.genesis import founding_defaults
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
@@ -33,8 +34,6 @@ PLAN = json.loads((MOUNTS / "chart/plan.json").read_bytes())
 NODE_PORT, METRICS_PORT, INDEX_PORT = 7400, 7401, 7410
 FOUNDED_MS = 1_700_000_000_000
 """All pods of a test network must compute the same genesis."""
-DEFAULT_RULES = 6
-"""The values of 0.4.0, which 'helm upgrade --reuse-values' keeps, name no rules version."""
 
 
 def p2pledger(*arguments: object) -> None:
@@ -91,8 +90,10 @@ def prepare_test_member(number: int, *, has_node: bool) -> InstitutionCard:
             InstitutionCard(f"member-{index}", "validator", ("depository",), *public, address, registers=(f"R{index}",))
         )
         keys.append((member, node))
-    head = {"name": network["name"], "time_ms": FOUNDED_MS, "rules": network.get("rules") or DEFAULT_RULES}
-    founding = FoundingFile.make(head, network["parameters"], cards)
+    head = {"name": network["name"], "time_ms": FOUNDED_MS, "rules": network["rules"]}
+    supported = founding_defaults("consortium", "simplex", network["rules"], None)
+    defaults = {name: value for name, value in network["defaults"].items() if name in supported}
+    founding = FoundingFile.make(head, defaults | network["parameters"], cards)
     signatures = {key.public_key: key.sign(founding.message) for pair in keys for key in pair}
     card, (member, node) = cards[number], keys[number]
     if not has_node:

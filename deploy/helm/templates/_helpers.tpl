@@ -104,7 +104,16 @@ securityContext:
 {{- range until (int $values.testNetwork.validators) }}
 {{- $hosts = append $hosts (printf "%s-%d.%s.%s" $name . $name (include "p2pledger.domain" $)) }}
 {{- end }}
-{{- $_ := set $plan "test_network" (dict "name" $name "hosts" $hosts "rules" $values.testNetwork.rules "parameters" $values.testNetwork.parameters) }}
+{{- /* Every start computes the genesis again, so an upgrade keeps the defaults of the installation. */}}
+{{- $defaults := .Files.Get "files/founding-defaults.json" | fromJson }}
+{{- $before := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "plan.json" "{}" | fromJson }}
+{{- with $before.test_network }}
+{{- $defaults = dict "rules" (.rules | default 6) "parameters" (.defaults | default dict) }}
+{{- end }}
+{{- $network := dict "name" $name "hosts" $hosts "rules" ($values.testNetwork.rules | default $defaults.rules) }}
+{{- $_ := set $network "defaults" $defaults.parameters }}
+{{- $_ := set $network "parameters" $values.testNetwork.parameters }}
+{{- $_ := set $plan "test_network" $network }}
 {{- else }}
 {{- $_ := required "institution.name is required" $values.institution.name }}
 {{- if eq $values.institution.kind "validator" }}

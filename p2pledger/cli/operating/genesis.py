@@ -49,17 +49,17 @@ def draft(
         typer.Option(
             "--access",
             metavar="open|restricted",
-            help="Choose restricted for real use: each party reads only its own business, only accredited issuers "
-            "issue securities, and investors connect.",
+            help="Restricted: each party reads only its own business, only accredited issuers issue securities, and "
+            "investors connect. That is the default, except on a network that admits any key.",
         ),
-    ] = "open",
+    ] = "",
     application: ApplicationOption = "",
     callers: CallersOption = "",
 ) -> None:
     """Write a founding file from the founders' cards. It can be edited until the first founder signs it.
 
     \b
-    Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds --access restricted
+    Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds
     """
     from p2pledger.client.access.access_settings import access_parameters
     from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
@@ -67,13 +67,12 @@ def draft(
     from p2pledger.client.access.founding import FoundingFile
     from p2pledger.cluster.applications import try_setup
     from p2pledger.engine.directory.applications import genesis_entry, read_application
+    from p2pledger.primitives.chain.activation import NEWEST_RULES
+    from p2pledger.primitives.chain.genesis import founding_defaults
     from p2pledger.primitives.errors import InvalidInput
 
-    # The defaults of a founding file never change, so a new file states the safer values.
-    safer = {"voted_powers": 1} | (
-        {"coin_age_cap": 30} if resolve_profile_and_engine(profile, engine)[1] == "pos" else {}
-    )
-    parameters = {**safer, **access_parameters(access, profile), **read_overrides(settings)}
+    profile, engine = resolve_profile_and_engine(profile, engine)
+    chosen = (access_parameters(access, profile) if access else {}) | read_overrides(settings)
     members: list[InstitutionCard] = []
     for path in cards:
         members += parse_cards(values := read_toml(path, "card"), str(path))
@@ -83,7 +82,8 @@ def draft(
     code = read_application(application) if application else None
     if callers and code is None:
         raise InvalidInput("--callers needs --application", code="usage")
-    founding = FoundingFile.make(head, parameters, members, genesis_entry(code, callers) if code else None)
+    entry = genesis_entry(code, callers) if code else None
+    founding = FoundingFile.make(head, founding_defaults(profile, engine, NEWEST_RULES, entry) | chosen, members, entry)
     if code is not None:
         try_setup(founding.genesis, code)
     confirm(_risks(founding), is_accepted=accept_risk)
@@ -92,12 +92,6 @@ def draft(
     if signature:
         write_new(*signature)
     _show(founding, file, as_json)
-    if access == "open" and founding.profile != "public" and any(one.remedy for one in _access(founding)):
-        say("recommended: for real use, draft it with --access restricted (see 'p2pledger docs running-a-network')")
-    if not founding.parameters.retention_days:
-        say(
-            "recommended: set retention_days, or every finished record stays in memory (see 'p2pledger docs retention')"
-        )
     say(f"next: send {file} to all founders; each runs 'p2pledger network genesis sign'")
 
 
@@ -128,7 +122,7 @@ def sign(
     """
     from p2pledger.client.access.founding import FoundingFile
 
-    founding = FoundingFile.load(file)
+    founding = FoundingFile.load_for_signing(file)
     confirm(_risks(founding), is_accepted=accept_risk)
     default, signature = _signature(founding, directory)
     write_new(out := out or default, signature)
@@ -213,6 +207,8 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
         warn(sentence)
     if not founding.parameters.voted_powers and any("operator" in card.roles for card in founding.members):
         say("warning: without voted_powers an operator can appoint regulators alone (see 'p2pledger docs governance')")
+    if not (retention_days := founding.parameters.retention_days):
+        warn("with retention_days=0 the state keeps every finished record (see 'p2pledger docs retention')")
     settings = _access(founding)
     for setting in settings:
         if setting.is_exposed:
@@ -247,7 +243,11 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
         print(f"finality    {counted(genesis.parameters.finality_depth, 'block')} deep, even without a quorum")
     for setting in settings:
         print(f"{setting.subject:<12}{setting.effect}")
+    if retention_days:
+        print(f"retention   {counted(retention_days, 'business day')}; then only an index has a finished record")
     if entry := genesis.application:
         print(f"application {entry.name} {entry.digest.hex()}, called by {entry.callers}, in Python {entry.python}")
+        if genesis.parameters.starts_closed:
+            print("queries     only members with a node, regulators and auditors read the application's state")
     print(f"parameters  {', '.join(changed) or 'the defaults'}")
     print(f"genesis     {genesis.hash.hex()}")

@@ -4,6 +4,9 @@ The founding file lists their cards and the parameters. Each founder signs it wi
 which also proves that it holds them. The signatures cover the hash of the genesis and the file's *canonical text*:
 every parameter spelled out, founders by name. So comments, order and line ends do not matter. A signature file carries
 that text, so an error can name the founder and the field that differ.
+
+A setting that a file omits has a fixed value, so the file gives the same genesis in every release. Some of these values
+are unsafe for a new network (``founding_defaults``), so a draft states those settings, and nobody signs without them.
 """
 
 from __future__ import annotations
@@ -24,7 +27,15 @@ from p2pledger.client.access.development import STAKED_ENGINES, resolve_profile_
 from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals
 from p2pledger.primitives.applications.native_stack import require_foundable
 from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication, Member, Money, Register, Stake
+from p2pledger.primitives.chain.genesis import (
+    Genesis,
+    GenesisApplication,
+    Member,
+    Money,
+    Register,
+    Stake,
+    founding_defaults,
+)
 from p2pledger.primitives.chain.parameters import Parameters, reject_vote_only_parameters, unused_parameter_warnings
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
@@ -51,6 +62,11 @@ _TOP_LEVEL_FIELDS: Final = {
 }
 _DEFAULT_FILE_RULES: Final = 6
 """The rules version of a file that names none. It is fixed, so that a signed file keeps its genesis."""
+_EXPLAINED_PARAMETERS: Final = {
+    **ACCESS_PARAMETERS,
+    "voted_powers": "Who appoints regulators and auditors. 0: an operator alone. 1: a vote of the members.",
+    "retention_days": "Business days for which finished records stay in the state. 0: for ever, so it keeps growing.",
+}
 _INITIAL_BALANCE: Final = 10**9
 _INITIAL_STAKE: Final = 10**6
 _MAX_SHOWN_DIFFERENCES: Final = 5
@@ -165,6 +181,28 @@ class FoundingFile:
         return cls.of(read_toml(path, "founding file"), str(path))
 
     @classmethod
+    def load_for_signing(cls, path: Path) -> FoundingFile:
+        """Load a file. Raises BadConfiguration ``setting_missing`` if it omits a setting that founders must choose."""
+        founding = cls.of(values := read_toml(path, "founding file"), str(path))
+        rules = values.get("rules", NEWEST_RULES)
+        defaults = founding_defaults(founding.profile, founding.engine, rules, founding.application)
+        missing = {name: value for name, value in defaults.items() if name not in values.get("parameters", {})}
+        present = {name: getattr(founding.parameters, name) for name in missing}
+        if "rules" not in values:
+            missing, present = {"rules": rules, **missing}, {"rules": founding.rules, **present}
+        if names := [name for name in missing if missing[name] != present[name]]:
+            safe, omitted = (", ".join(f"{name} = {each[name]}" for name in names) for each in (missing, present))
+            raise BadConfiguration(
+                f"the founding file does not state {', '.join(names)}",
+                where=str(path),
+                why=f"the network would have {omitted}",
+                hint=f"For a new network, add {safe} (rules at the top, the others under [parameters]). "
+                "To keep the signatures that founders have already made, state the former values instead",
+                code="setting_missing",
+            )
+        return founding
+
+    @classmethod
     def parse(cls, text: str, where: str) -> FoundingFile:
         return cls.of(parse_toml_file(text, where, "the founding file", error=BadConfiguration), where)
 
@@ -179,10 +217,10 @@ class FoundingFile:
 
     @property
     def annotated_text(self) -> str:
-        """The text that founders review. It states and explains the access settings, even those that are 0."""
+        """The text that founders review. It states and explains the founders' choices, even those that are 0."""
         others = self.parameters.values_by_name()
-        access = [f"# {text}\n{name} = {others.pop(name, 0)}\n" for name, text in ACCESS_PARAMETERS.items()]
-        return self._format("".join(access) + "\n" + toml_lines(others))
+        choices = [f"# {text}\n{name} = {others.pop(name, 0)}\n" for name, text in _EXPLAINED_PARAMETERS.items()]
+        return self._format("".join(choices) + "\n" + toml_lines(others))
 
     def _format(self, parameters: str) -> str:
         head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _TOP_LEVEL_FIELDS}})

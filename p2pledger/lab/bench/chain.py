@@ -13,7 +13,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
@@ -46,6 +46,7 @@ class Chain:
             members=tuple(Member(name, Policy.of(self._keys[name].public_key), of) for name, of in roles.items()),
             registers=(Register("CSDC", "csdc", "securities"), Register("ICBC", "icbc", "cash")),
             parameters=Parameters(replay_window=1_000_000),
+            rules=FIRST_RULES,
         ).check()
         self._spec, self._salts, self._height = Chainspec.of(genesis), 0, 0
         self.version = genesis_state(genesis)

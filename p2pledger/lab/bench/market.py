@@ -23,6 +23,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
@@ -73,6 +74,7 @@ class Market:
             ),
             registers=(Register("CSDC", "csdc", "securities"), Register("ICBC", "icbc", "cash")),
             parameters=Parameters(replay_window=1_000_000, due_per_block=_PLENTY),
+            rules=FIRST_RULES,
         ).check()
         self._spec = Chainspec.of(self.genesis)
         self._height = 0

@@ -44,6 +44,7 @@ from p2pledger.lab.sim.random_streams import secret_of, stream
 from p2pledger.lab.sim.world import Machine, PeerLike, World
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.links.rules import check_registers
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
@@ -342,6 +343,7 @@ class _Members:
                 Register("ICBC", "ICBC", "Cash accounts"),
             ),
             parameters=Parameters(view_timeout_ms=400, view_timeout_cap_ms=3_200),
+            rules=FIRST_RULES,
         ).check()
 
     def order(self, operations: Sequence[Operation], signers: Sequence[str], valid_until: int, stage: int) -> Order:

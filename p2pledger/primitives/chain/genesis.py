@@ -26,13 +26,13 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Mapping
-from dataclasses import field, fields, replace
+from dataclasses import fields, replace
 from functools import cached_property
 from itertools import accumulate
 from types import MappingProxyType
 from typing import Final
 
-from p2pledger.primitives.chain.activation import FIRST_RULES, RULES_VERSIONS
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.parameters import OPTIONAL_GROUPS, Parameters
 from p2pledger.primitives.chain.restarts import MAX_RESTARTS, Restart
@@ -85,6 +85,18 @@ _FORMAT_WITH_RESTARTS: Final = 3
 _FORMAT_WITH_APPLICATION: Final = 4
 PYTHON_VERSION: Final = f"{sys.version_info.major}.{sys.version_info.minor}"
 CALLERS: Final = ("members", "anyone")
+DEFAULT_RETENTION_DAYS: Final = 30
+"""In business days, so that a month's trades can be reconciled without a history index."""
+_POS_COIN_AGE_CAP: Final = 30
+_PARAMETER_GATES: Final = {
+    "retention_days": Gate.RETENTION,
+    "voted_powers": Gate.VOTED_POWERS,
+    "accredited_issuers": Gate.ACCREDITED_ISSUERS,
+    "idempotency_days": Gate.KEYS_EXPIRE,
+    "starts_closed": Gate.CLOSED_GENESIS,
+    "party_access": Gate.PARTY_ACCESS,
+}
+_NOT_GIVEN: Final = Parameters()
 
 
 def default_engine(profile: str) -> str:
@@ -154,6 +166,27 @@ class GenesisApplication:
         return self.callers == "anyone"
 
 
+def founding_defaults(profile: str, engine: str, rules: int, application: GenesisApplication | None) -> dict[str, int]:
+    """Return the parameters that a new network has unless its founders choose others.
+
+    ``Parameters`` cannot have these defaults, because stored networks and signed founding files omit their zeros.
+    Parameters that the rules version lacks are left out.
+    """
+    is_public = profile == "public"
+    admits_any_key = is_public or (application is not None and application.is_open)
+    values = {
+        "starts_closed": int(not admits_any_key),
+        "accredited_issuers": int(not is_public),
+        "party_access": int(not admits_any_key),
+        "voted_powers": 1,
+        "retention_days": DEFAULT_RETENTION_DAYS,
+    }
+    values = {name: value for name, value in values.items() if _PARAMETER_GATES[name].applies(rules)}
+    if engine == "pos":
+        values["coin_age_cap"] = _POS_COIN_AGE_CAP
+    return values
+
+
 @dataclass(frozen=True)
 class Genesis:
     """The founding configuration of a network. Equal values give equal hashes. Call ``check`` before use."""
@@ -163,17 +196,23 @@ class Genesis:
     validators: tuple[Validator, ...]
     members: tuple[Member, ...]
     registers: tuple[Register, ...]
-    parameters: Parameters = field(default_factory=Parameters)
+    parameters: Parameters = _NOT_GIVEN
+    """By default those of ``network genesis draft``: the network is closed, and retires its finished records."""
     profile: str = "consortium"
     engine: str = "simplex"
     money: tuple[Money, ...] = ()
     stakes: tuple[Stake, ...] = ()
-    rules: int = FIRST_RULES
-    """The rules version by which the first block is executed."""
+    rules: int = NEWEST_RULES
+    """The rules version by which the first block is executed; by default the newest."""
     restarts: tuple[Restart, ...] = ()
     """The restarts that the holder of this genesis has accepted, oldest first."""
     application: GenesisApplication | None = None
     """The application that the validators run. Without one, they run no code but the ledger's."""
+
+    def __post_init__(self) -> None:
+        if self.parameters is _NOT_GIVEN:
+            defaults = founding_defaults(self.profile, self.engine, self.rules, self.application)
+            object.__setattr__(self, "parameters", Parameters(**defaults))
 
     def check(self) -> Genesis:
         """Raise BadConfiguration, naming the entry, if the genesis is inconsistent."""
@@ -186,19 +225,12 @@ class Genesis:
             why = f"this release supports {', '.join(map(str, RULES_VERSIONS))}"
             hint = "Install a newer version"
             raise BadConfiguration(f"the genesis needs rules version {self.rules}", why=why, hint=hint)
-        for name, gate in (
-            ("retention_days", Gate.RETENTION),
-            ("voted_powers", Gate.VOTED_POWERS),
-            ("accredited_issuers", Gate.ACCREDITED_ISSUERS),
-            ("idempotency_days", Gate.KEYS_EXPIRE),
-            ("starts_closed", Gate.CLOSED_GENESIS),
-            ("party_access", Gate.PARTY_ACCESS),
-        ):
+        for name, gate in _PARAMETER_GATES.items():
             if getattr(self.parameters, name) and not gate.applies(self.rules):
                 raise BadConfiguration(f"{name} needs rules version {gate.since}, not {self.rules}")
         if self.parameters.party_access and self.profile == "public":
             raise BadConfiguration("party_access means nothing on a public network", why="it admits every key")
-        if self.parameters.starts_closed and not self.registers:
+        if self.parameters.starts_closed and not (self.registers or Gate.CLOSED_WITHOUT_REGISTERS.applies(self.rules)):
             why, hint = "the register keepers decide who may read", "A founder gets one with 'node init --register'"
             raise BadConfiguration("a network that starts closed needs a register", why=why, hint=hint)
         _ = self.validator_set

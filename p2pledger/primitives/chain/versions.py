@@ -221,6 +221,8 @@ class Gate(Enum):
 
     GUARDED_AMENDMENTS = 10, "An amendment can name the terms that it replaces, and is refused if they have changed."
 
+    CLOSED_WITHOUT_REGISTERS = 10, "A genesis without registers can set `starts_closed`."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

@@ -5,13 +5,21 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.client.access.founding import FoundingFile
+from p2pledger.client.access.institution import Institution
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.market.conditions.parameter_changes import vote_refusal_reason
 from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.features.governance.keepers import open_register
 from p2pledger.market.reading.guests import may_have_guests
 from p2pledger.market.reading.readers import is_closed
+from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.market.changes import OpenRegister
+from p2pledger.primitives.names import register_code
 from tests.cluster.institutions.market import KEEPER, Market, issue_cash, p2pledger
 
 SETTINGS = ("starts_closed", "accredited_issuers", "party_access")
@@ -26,7 +34,12 @@ def draft(market, *options):
 
 @pytest.mark.parametrize(
     ("options", "values"),
-    [((), (0, 0, 0)), (RESTRICTED, (1, 1, 1)), ((*RESTRICTED, "--set", "accredited_issuers=0"), (1, 0, 1))],
+    [
+        ((), (1, 1, 1)),
+        (RESTRICTED, (1, 1, 1)),
+        (("--access", "open"), (0, 0, 0)),
+        (("--set", "accredited_issuers=0"), (1, 0, 1)),
+    ],
 )
 def test_a_draft_states_and_explains_each_setting(market: Market, options, values) -> None:
     market.init("A", *KEEPER)
@@ -36,18 +49,18 @@ def test_a_draft_states_and_explains_each_setting(market: Market, options, value
         assert lines[lines.index(f"{name} = {value}") - 1].startswith("# Wh")
     assert ("warning: every member reads all holdings" in done.talk) == (not values[0])
     assert ("without accreditation" in done.talk) == (not values[1])
-    assert ("cannot connect" in done.data) == ("--access restricted" in done.talk) == (not values[2])
+    assert ("cannot connect" in done.data) == (not values[2])
     genesis = FoundingFile.load(market.founding).genesis
     assert is_closed(Books(genesis_state(Genesis.decode(genesis.encode())))) == bool(values[0])
 
 
 def test_settings_of_0_change_neither_the_genesis_nor_the_signed_text(market: Market) -> None:
     market.init("A", *KEEPER)
-    market.draft(["A"])
-    stated = FoundingFile.load(market.founding)
-    lines = [line for line in market.founding.read_text().splitlines() if not line.startswith(("#", *SETTINGS))]
+    market.draft(["A"], "--access", "open", "--set", "retention_days=0")
+    stated, omitted = FoundingFile.load(market.founding), ("#", "retention_days", *SETTINGS)
+    lines = [line for line in market.founding.read_text().splitlines() if not line.startswith(omitted)]
     assert FoundingFile.parse("\n".join(lines), "earlier.toml").message == stated.message
-    assert [name for name in ("#", *SETTINGS) if name in stated.text] == []
+    assert [name for name in omitted if name in stated.text] == []
     assert len(stated.parameters.values()) == 32, "the list ends with voted_powers, as in release 0.5.0"
 
 
@@ -57,7 +70,6 @@ def test_settings_of_0_change_neither_the_genesis_nor_the_signed_text(market: Ma
         (KEEPER, ("--access", "closed"), 2, "open or restricted"),
         (KEEPER, (*RESTRICTED, "--profile", "public"), 2, "a public network cannot"),
         (KEEPER, ("--set", "starts_closed=2"), 3, "starts_closed exceeds 1"),
-        (("--role", "bank"), RESTRICTED, 3, "needs a register"),
     ],
 )
 def test_a_choice_that_cannot_hold_is_refused(market: Market, card, options, code, error) -> None:
@@ -68,12 +80,65 @@ def test_a_choice_that_cannot_hold_is_refused(market: Market, card, options, cod
 
 def test_only_a_genesis_of_version_8_starts_closed(market: Market) -> None:
     market.init("A", *KEEPER)
-    market.draft(["A"], "--set", "starts_closed=1")
+    market.draft(["A"], "--access", "open", "--set", "starts_closed=1")
     genesis = FoundingFile.load(market.founding).genesis
     assert vote_refusal_reason(genesis.parameters, "starts_closed") == "starts_closed is fixed by the genesis"
     assert not may_have_guests(Books(genesis_state(genesis))), "a development cluster still serves its parties"
     with pytest.raises(BadConfiguration, match="starts_closed needs rules version 8"):
         replace(genesis, rules=7).check()
+
+
+def test_a_public_network_stays_open_and_retires_its_records(market: Market) -> None:
+    market.init("A", *KEEPER)
+    market.draft(["A"], "--profile", "public")
+    parameters = FoundingFile.load(market.founding).parameters
+    assert [getattr(parameters, name) for name in (*SETTINGS, "retention_days")] == [0, 0, 0, 30]
+
+
+def test_a_genesis_has_the_defaults_of_a_draft(market: Market) -> None:
+    market.init("A", *KEEPER)
+    market.draft(["A"])
+    drafted = FoundingFile.load(market.founding).genesis
+    made = Genesis(drafted.name, drafted.time_ms, drafted.validators, drafted.members, drafted.registers)
+    assert (made.hash, made.rules, made.parameters.retention_days) == (drafted.hash, NEWEST_RULES, 30)
+    first = replace(made, rules=1, parameters=Parameters())
+    assert Genesis.decode(first.encode()) == first
+
+
+def test_a_network_without_a_register_is_closed_and_its_first_keeper_keeps_it_so(market: Market) -> None:
+    market.init("A", "--role", "bank")
+    market.draft(["A"])
+    genesis = FoundingFile.load(market.founding).genesis
+    books = Books(genesis_state(genesis))
+    assert is_closed(books)
+    block = BlockContext(1, genesis.time_ms, Chainspec.of(genesis), genesis.rules)
+    open_register(books, block, OpenRegister(register_code("R"), genesis.members[0].account, ""))
+    assert is_closed(books)
+    with pytest.raises(BadConfiguration, match="needs a register"):
+        replace(genesis, rules=9).check()
+
+
+@pytest.mark.parametrize("name", ["rules", *SETTINGS, "voted_powers", "retention_days"])
+def test_nobody_signs_an_unsafe_setting_by_omission(market: Market, name: str) -> None:
+    market.init("A", *KEEPER)
+    market.draft(["A"], *(["--access", "open"] if name == "rules" else []))
+    lines = market.founding.read_text().splitlines()
+    market.founding.write_text("\n".join(line for line in lines if not line.startswith(f"{name} =")))
+    done = market.tried("A", "genesis", "sign", market.founding, "--out", out := market.home / "A.signature", "--json")
+    assert (done.values["code"], out.exists()) == ("setting_missing", False)
+    assert next(line for line in lines if line.startswith(f"{name} =")) in done.values["hint"]
+
+
+def test_a_signed_file_that_omits_its_settings_still_gives_its_genesis(market: Market) -> None:
+    market.init("A", *KEEPER)
+    card = (market.home / "A/card.toml").read_text()
+    market.founding.write_text(f'schema = "p2pledger.founding/1"\nname = "m"\ntime_ms = 1\n{card}')
+    founder = Institution.load(market.home / "A")
+    signed = FoundingFile.load(market.founding).sign_as_founder(founder.card, founder.keypairs())
+    (signature := market.home / "A.signature").write_bytes(signed.encode())
+    market.at("A", "node", "join", market.founding, signature)
+    genesis = founder.network().genesis
+    assert (genesis.rules, genesis.parameters) == (6, Parameters())
 
 
 @pytest.mark.slow

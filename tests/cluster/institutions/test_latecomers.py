@@ -76,7 +76,7 @@ def test_a_card_is_applied_or_refused(market: Market, network, options, changes,
 @pytest.mark.slow
 def test_a_register_does_not_spoil_the_admission_under_older_rules(market: Market) -> None:
     market.init("A", "--role", "depository")
-    market.draft(["A"], "--set", "voted_powers=0")
+    market.draft(["A"], "--access", "open", "--set", "voted_powers=0", "--set", "retention_days=0")
     market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 4"))
     assert p2pledger("genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).code == 0
     assert "needs rules version 5" in joined(market, "--kind", "client", "--role", "bank", "--register", "LATE").talk
@@ -105,7 +105,7 @@ def test_options_without_effect_are_named(market: Market) -> None:
 def test_a_late_depository_keeps_a_register_pays_fees_and_succeeds_a_keeper(market: Market) -> None:
     market.init("A", "--role", "depository")
     market.init("K", "--kind", "client", "--role", "depository", "--register", "OLD")
-    market.found(["A", "K"])
+    market.found(["A", "K"], "--set", "accredited_issuers=0")
     market.start("A")
     market.healthy("A")
     joined(market, "--kind", "client", "--role", "depository", "--register", "LATE")

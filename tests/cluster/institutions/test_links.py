@@ -24,7 +24,7 @@ def test_nobody_earmarks_until_the_link_to_a_restarted_ledger_is_renewed(tmp_pat
     with market_in(tmp_path / "east.home") as east, market_in(tmp_path / "west.home") as west:
         for market in (east, west):
             market.init("A", "--role", "depository", "--register", "CSD")
-            market.found(["A"], "--set", "epoch_blocks=50")
+            market.found(["A"], "--set", "epoch_blocks=50", "--set", "accredited_issuers=0")
             market.start("A")
         for market in (east, west):
             market.healthy("A")

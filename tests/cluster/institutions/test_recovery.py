@@ -88,7 +88,7 @@ def trading(market):
 
 @pytest.mark.parametrize("business", [trading, nullcontext], ids=["trading", "idle"])
 def test_one_command_brings_a_validator_back(market, business):
-    start(market, "ABCD", "--set", f"epoch_blocks={sized(30, full=1_000)}")
+    start(market, "ABCD", "--set", f"epoch_blocks={sized(30, full=1_000)}", "--set", "accredited_issuers=0")
     with business(market):
         lose(market, "D")
         began_s = time.monotonic()
@@ -226,7 +226,7 @@ def test_after_all_other_keys_were_replaced_a_lost_disk_needs_a_new_invitation(m
 
 def test_earlier_rules_need_a_vote(market, monkeypatch):
     def draft_under_version_7(*arguments):
-        Market.draft(market, *arguments)
+        Market.draft(market, *arguments, "--access", "open")
         market.founding.write_text(re.sub(r"(?m)^rules = \d+", "rules = 7", market.founding.read_text()))
 
     monkeypatch.setattr(market, "draft", draft_under_version_7)

@@ -105,7 +105,15 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     for name in VALIDATORS[1:]:
         market.init(name, "--role", "bank")
     market.init("Client", "--kind", "client", "--role", "broker")
-    market.found([*VALIDATORS, "Client"], "--set", "epoch_blocks=8", "--set", "view_timeout_ms=500")
+    market.found(
+        [*VALIDATORS, "Client"],
+        "--set",
+        "epoch_blocks=8",
+        "--set",
+        "view_timeout_ms=500",
+        "--set",
+        "accredited_issuers=0",
+    )
     market.set("Alpha", snapshot_every=4)
     market.start(*VALIDATORS)
     for name in VALIDATORS:

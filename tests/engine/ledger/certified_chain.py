@@ -9,6 +9,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, build_validator_proof
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -35,7 +36,7 @@ def set_of(epoch: int) -> Validators:
 
 def genesis_of(engine: str = "simplex") -> Genesis:
     parameters = Parameters(epoch_blocks=EPOCH_BLOCKS)
-    return Genesis("proofs", 1, seats(MEMBERS[0]), (), (), parameters, engine=engine)
+    return Genesis("proofs", 1, seats(MEMBERS[0]), (), (), parameters, engine=engine, rules=FIRST_RULES)
 
 
 GENESIS = genesis_of()

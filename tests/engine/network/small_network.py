@@ -33,6 +33,7 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.messages import (
@@ -100,6 +101,7 @@ def genesis_of(
         engine=engine,
         money=money,
         stakes=stakes if engine in ("pos", "dpos") else (),
+        rules=FIRST_RULES,
     ).check()
 
 

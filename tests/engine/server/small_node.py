@@ -13,7 +13,9 @@ import trio
 from p2pledger.client.api.client import Client
 from p2pledger.engine.server import ServerConfig, load_keypair, serve, write_node_directory
 from p2pledger.engine.server.serve import RunningServer
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.keys import Keypair
@@ -40,6 +42,8 @@ def genesis_of(validators: int, **changes: Any) -> Genesis:
         "validators": tuple(Validator(node_key(i).public_key, 1, f"node-{i}") for i in range(validators)),
         "members": (Member("bank", Policy.of(BANK_KEY.public_key), ("central_bank", "depository")),),
         "registers": (Register("BANK", "bank", "The bank's books"),),
+        "parameters": Parameters(),
+        "rules": FIRST_RULES,
     }
     return Genesis(**{**settings, **changes}).check()
 

@@ -19,6 +19,7 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.holdings.queries import holding_of
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
@@ -47,6 +48,7 @@ GENESIS = Genesis(
     ),
     registers=(Register("CSDC", "csdc", "bonds"), Register("ICBC", "icbc", "money")),
     parameters=replace(PARAMETERS, max_operations=512),
+    rules=FIRST_RULES,
 ).check()
 SPEC = Chainspec.of(GENESIS)
 LIMITS = core.Limits(100_000, 512, 16, PARAMETERS.max_transaction_bytes, PARAMETERS.max_batch_signatures)
