@@ -123,6 +123,7 @@ async def test_each_query_is_answered_only_to_entitled_parties(configs: list[Ser
         about_all: dict[str, Callable[[Client], Awaitable[Any]]] = {
             "holders": lambda client: client.holders(CASH),
             "rows": lambda client: client.rows(Table.HOLDINGS),
+            "rows of parties": lambda client: client.rows(Table.PARTIES),
             "batch": lambda client: _batch(client, paid.height),
             "simulate": lambda client: client.simulate(unsigned(Transfer(ALICE, BOB, CASH, 471))),
             "rehearse": lambda client: client.rehearse([unsigned(Transfer(ALICE, BOB, CASH, 471), valid_until=0)], 0),
@@ -137,7 +138,7 @@ async def test_each_query_is_answered_only_to_entitled_parties(configs: list[Ser
             "supply": lambda client: client.supply(),
             "directory": lambda client: client.directory(),
             "money_supply": lambda client: client.money_supply(),
-            "rows of parties": lambda client: client.rows(Table.PARTIES),
+            "rows of assets": lambda client: client.rows(Table.ASSETS),
         }
         answered = {
             "bob": public,
