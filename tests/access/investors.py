@@ -83,13 +83,13 @@ class Network:
 
 
 @contextmanager
-def investor_network(folder, command, *, is_closed=False, party_access=1, **overrides):
+def investor_network(folder, command, *, is_closed=False, party_access=1, nodes=(NODE,), **overrides):
     members = [MemberPlan("admin", ("operator",)), *(MemberPlan(each, ("regulator",)) for each in ("CSRC", "court"))]
     members.append(MemberPlan("SSE", ("venue",)))
     overrides["party_access"] = party_access
     options = {"members": members, "overrides": overrides, "directory": folder / "net"}
     with (
-        sync.Cluster([NODE], seed=7, processes=False, index=True, **options) as cluster,
+        sync.Cluster(list(nodes), seed=7, processes=False, index=True, **options) as cluster,
         served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web,
     ):
         network = Network(cluster, cluster.ledger("CSRC"), web, folder, command)

@@ -135,7 +135,8 @@ def trades(
     async def ask(client: Queries, names: Names) -> Viewed[Any]:
         identifier = (await resolve_book(client, names, book)).book
         is_past = isinstance(client, Earlier)
-        async with nullcontext(client) if is_past else open_history(client, await client.final_height()) as past:
+        height = 0 if is_past else await client.final_height()
+        async with nullcontext(client) if is_past else open_history(client, height, is_report=True) as past:
             assert isinstance(past, Earlier)
             answer: Viewed[Any] = await (
                 _latest_trades(past, identifier, limit)

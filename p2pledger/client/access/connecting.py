@@ -14,7 +14,6 @@ from p2pledger.client.access.keyfiles import KeyFile, load_keys
 from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.access.remote import RemoteNetwork, open_wallet
 from p2pledger.client.access.rotated_keys import follow_rotations
-from p2pledger.client.api.claims import Claims
 from p2pledger.client.api.client import Client, Endpoint
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
@@ -86,8 +85,10 @@ async def connect(
         _follow_key_files(client, keys)
         await client._note_first_height()
         if node_key is None:
+            from p2pledger.engine.rpc.witnesses import Trust
+
             first, nodes = Endpoint(host, port, client.node.node_key), KnownNodes(known.network_id)
-            client._use_claims(Claims(known, {client.node.node_key}))
+            client._trust_only(Trust(known, {client.node.node_key}))
             client.failover_endpoints, client.discover_endpoints = lambda: nodes.endpoints([first]), nodes.discover_from
             with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
                 await nodes.discover_from(client)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -20,9 +21,11 @@ from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.client.access.node_selection import other_endpoints
+from p2pledger.client.access.trust_anchor import load_known_headers
 from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, RequestFailed
 from p2pledger.client.api.posted import verified_operations
 from p2pledger.engine.directory.signed_files import parse_hex
+from p2pledger.engine.rpc.witnesses import Trust
 from p2pledger.engine.storage.files import make_output_folder, write_output
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.deferred import dataclass
@@ -133,6 +136,7 @@ async def _connect(institution: Institution, account: bytes, key: Keypair) -> As
             except (CannotConnect, NodeRefused) as error:
                 failures.append(error)
             else:
+                client._trust_only(Trust(genesis, (), partial(load_known_headers, institution.directory, genesis)))
                 yield client
                 return
     failure = next((each for each in failures if isinstance(each, NodeRefused)), failures[0])

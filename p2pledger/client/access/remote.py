@@ -20,7 +20,7 @@ from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, describe_node_faults, is_institution
 from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
-from p2pledger.client.api.claims import Claims, NameClaim
+from p2pledger.client.api.claims import Claims
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
@@ -31,13 +31,12 @@ from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_of_key, asset_text, genesis_account_id, match_known_name
+from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name
 from p2pledger.primitives.notation.values import Names
 
 if TYPE_CHECKING:
     from p2pledger.client.access.institution import Institution
-    from p2pledger.primitives.chain.blocks import Header
-    from p2pledger.primitives.chain.genesis import Genesis
+    from p2pledger.engine.rpc.witnesses import Trust
 
 __all__ = ["TableReader", "decimals_of", "issuer_of", "load_consortium", "require_asset", "table_rows"]
 
@@ -67,7 +66,7 @@ class RemoteNetwork:
         self.institution = _load_institution(directory)
         self._named_node, self._claims = "", Claims(self.consortium.genesis)
         if self.institution is not None:
-            self._trust_nodes(self.institution, node or _typed_node())
+            self._trust = self._trust_nodes(self.institution, node or _typed_node())
         if self.institution is None:
             self.state: ClusterState = running_state(directory)
         elif self.institution.card.is_validator:
@@ -75,17 +74,18 @@ class RemoteNetwork:
                 own = {self.institution.card.name: load_keypair(self.institution.node_folder)}
                 self.consortium = replace(self.consortium, node_keys={**self.consortium.node_keys, **own})
 
-    def _trust_nodes(self, institution: Institution, named: str) -> None:
-        """Trust the institution's own node and the named one. The others must prove names and decimals."""
+    def _trust_nodes(self, institution: Institution, named: str) -> Trust:
+        """Trust the institution's own node and the named one. The answers of all others need confirmation."""
+        from p2pledger.client.access.trust_anchor import load_known_headers
+        from p2pledger.engine.rpc.witnesses import Trust
+
         card, genesis = institution.card, self.consortium.genesis
         trusted = {bytes.fromhex(card.node_key)} if card.has_node else set()
         if named:
             names = [one.name for one in institution.contacts()] + [card.name] * card.has_node
             self._named_node = named if named in names else ""
             trusted |= institution.listed_node_keys(named)
-        self._claims = Claims(genesis, trusted, partial(_known_headers, self.directory, genesis))
-        if card.has_node:  # In a public network, the ledger has no name for it.
-            self._claims.accept(NameClaim(account_of_key(bytes.fromhex(card.node_key)), f"node {card.name}"))
+        return Trust(genesis, trusted, partial(load_known_headers, self.directory, genesis))
 
     @cached_property
     def names(self) -> Names:
@@ -223,14 +223,16 @@ class RemoteNetwork:
     async def _open_session(self, member: str, node: str) -> AsyncIterator[Client]:
         consortium = self.consortium
         if self.institution is not None:
-            from p2pledger.client.access.node_selection import connect_institution
+            from p2pledger.client.access.node_selection import connect_institution, other_endpoints
 
             is_own = match_known_name(member, [self.institution.card.name]) in ("", self.institution.card.name)
             # To look up the institution's own name would need a session in turn.
             async with connect_institution(
                 self.institution, replace(consortium, resolver=None) if is_own else consortium, member, node
             ) as client:
-                client._use_claims(self._claims)
+                # A named node that the network file does not list is untrusted, and the client knows no other.
+                others = [place for _, place in other_endpoints(self.institution)] if node else []
+                client._trust_only(self._trust, lambda: others)
                 yield client
             return
         founders = {one.name for one in consortium.genesis.members}
@@ -323,13 +325,6 @@ def refuse_submissions_to_observer(client: Client, directory: Path, node: str) -
 def _typed_node() -> str:
     typed = TYPED_ARGUMENTS.get()
     return node if isinstance(typed, Mapping) and isinstance(node := typed.get("node"), str) else ""
-
-
-def _known_headers(directory: Path, genesis: Genesis) -> Sequence[Header]:
-    """Return the directory's pinned header, and the newest in its node's store if that can be read."""
-    from p2pledger.client.access.trust_anchor import load_trust_anchor
-
-    return load_trust_anchor(directory, genesis, lambda _: None, frozenset()).headers
 
 
 def _load_institution(directory: Path) -> Institution | None:

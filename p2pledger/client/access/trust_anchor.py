@@ -1,8 +1,8 @@
-"""Collects the blocks that a directory has pinned or stored, for verifying proof files offline."""
+"""Collects the blocks that a directory has pinned or stored, for verifying proof files and validator sets."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -36,6 +36,11 @@ def load_trust_anchor(
             headers.append(newest)
     find_header = partial(_find_header, folders, genesis, warn)
     return TrustAnchor(genesis, tuple(headers), find_header, accepted)
+
+
+def load_known_headers(directory: Path, genesis: Genesis) -> Sequence[Header]:
+    """Return the directory's pinned header, and the newest in its node's store if that can be read."""
+    return load_trust_anchor(directory, genesis, lambda _: None, frozenset()).headers
 
 
 def _find_header(folders: list[Path], genesis: Genesis, warn: Callable[[str], None], height: int) -> Header | None:

@@ -17,8 +17,8 @@ A transaction with an idempotency key (``once``) takes effect once, whichever pr
     outcome.check()  # raises Refused if the transaction failed
 
 A client trusts the nodes that it is given, and checks only that they are validators. For proof, request a ``row`` or a
-``block`` and verify its certificates. ``p2pledger.connect`` also finds other nodes, which must prove names and decimals
-(``claims.py``).
+``block`` and verify its certificates. ``p2pledger.connect`` also finds other nodes, and has enough validators confirm
+what they say (``engine/rpc/witnesses.py``).
 
 Reads come from a node that is current. Otherwise the client moves to another node, or raises ``StaleAnswer``.
 
@@ -153,7 +153,7 @@ class Client(ReliableSubmitter):
         """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
         from p2pledger.client.api.retired import open_history
 
-        async with open_history(self, await self.final_height()) as past:
+        async with open_history(self, await self.final_height(), is_report=True) as past:
             return await past.book_trades(book, limit=limit, after=after)
 
     @checks_arguments
@@ -163,7 +163,7 @@ class Client(ReliableSubmitter):
         """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
         from p2pledger.client.api.retired import open_history
 
-        async with open_history(self, await self.final_height()) as past:
+        async with open_history(self, await self.final_height(), is_report=True) as past:
             return await past.book_bars(book, interval_s=interval_s, limit=limit)
 
     @checks_arguments

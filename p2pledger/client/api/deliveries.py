@@ -77,6 +77,8 @@ _ACCEPTED_REASONS: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE,
 """The submission codes after which the node will report the transaction's outcome."""
 _UNRECORDED_REASONS: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE, *TRIAL_REASONS)
 _RETRYABLE_REASONS: Final = (Reason.BUSY, Reason.NOT_READY)
+_TEMPORARY_REASONS: Final = (Reason.TOO_FAR_AHEAD, Reason.NOT_IN_FORCE)
+"""Refusals of bytes that a later block would take, if a node has kept them."""
 _PARAMETERS_TABLE: Final = 0
 _FEE_ROW_CURSOR: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
 """The row key just before that of the fee parameter, from which a ``rows`` query reads the fee.
@@ -301,6 +303,8 @@ class ReliableSubmitter(Submissions):
         with trio.move_on_after(min(2 * FAILOVER_TIMEOUT_S, left_s / 2)):
             await self.final_height()
             return self.seen_height
+        if not self._trusts_node:  # One node's height could make a transaction valid far in the future.
+            return max(await self.final_height(), self.seen_height)
         return max(self.seen_height, (await self.status()).final_height)
 
     @checks_arguments
@@ -717,6 +721,8 @@ class ReliableSubmitter(Submissions):
                 submission = await self._submit_shared(part[0], data[0], times_restored)
             else:
                 submission = await self._submit_throttled(data, times_restored)
+            if self._has_submitted_untrusted:
+                self._sent_once.difference_update(part)
             if not any(submission.codes):  # The node has accepted all.
                 told_later.update(part)
                 continue
@@ -737,6 +743,9 @@ class ReliableSubmitter(Submissions):
                     told_later.add(identifier)
                 elif code == Reason.EXPIRED and identifier not in self._sent_once:  # It may have been executed.
                     found[identifier] = await self._outcome_search.find(identifier, transactions[identifier])
+                elif code in _TEMPORARY_REASONS and self._has_submitted_untrusted:
+                    open_until = _decode_body(transactions[identifier]).valid_until
+                    found[identifier] = Outcome(identifier, 0, 0, code, WHOLE_TRANSACTION, open_until=open_until)
                 else:
                     found[identifier] = Outcome(identifier, 0, 0, code, WHOLE_TRANSACTION)
             if Reason.NOT_READY in submission.codes and await self._fail_over(moves, to_submit=True):

@@ -2,6 +2,8 @@
 
 The index is a separate process beside a node, with its own port, which the node reports. An index does not know whether
 its node is current, so the client also keeps a session with the node.
+
+The answers of an untrusted node's index are confirmed by the indexes of other validators (``engine/rpc/witnesses.py``).
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from decimal import Decimal
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import trio
 
@@ -39,6 +41,9 @@ from p2pledger.primitives.responses.history import (
 )
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
+if TYPE_CHECKING:
+    from p2pledger.engine.rpc.witnesses import Witnesses
+
 __all__ = ["Earlier"]
 
 _PAGE_SIZE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
@@ -51,6 +56,7 @@ _CATCH_UP_TIMEOUT_S: Final = 15.0
 _POLL_INTERVAL_S: Final = 0.02
 _RECHECK_INTERVAL_MS: Final = 100
 _CLOSED_PORT_HINT: Final = "Open its port, or wait: an index that is behind does not know later members"
+TOO_FEW_INDEXES: Final = "too_few_indexes"
 _STATE_QUERIES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
 """The state queries that an index can answer for earlier heights."""
 _T = TypeVar("_T")
@@ -62,11 +68,14 @@ class IndexClient(Queries):
 
     _source: tuple[Connection, Queries] | None = None
     """The client that opened this session, and its session with the index's node."""
+    _witnesses: Witnesses | None
 
     def end_node_session(self) -> None:
         super().end_node_session()
         if self._source is not None:
             self._source[1].end_node_session()
+        if self._witnesses is not None:
+            self._witnesses.close()
 
     async def needed_height(self) -> tuple[int, Staleness | None]:
         """Return the height that the index must reach to be current, and a ``Staleness`` if its node is not current."""
@@ -244,7 +253,7 @@ async def open_historical(client: Connection, at: str | int, *, register: bytes 
 
     Errors are those of ``connect_index``.
     """
-    asking = await open_index(client, Earlier)
+    asking = await open_index(client, Earlier, is_report=True)
     try:
         asking.of = await asking.resolve_moment(at, register=register)
         yield asking
@@ -256,13 +265,40 @@ async def connect_index(client: Connection, *, patience_s: float = 0.0) -> Index
     """Open a session with the index of a known node. It ends with the client.
 
     It waits for an index that is starting or behind, and ``patience_s`` for a silent node. Raises RequestFailed
-    ``no_index``, CannotConnect, or StaleAnswer if no node with an index is current.
+    ``no_index`` or ``too_few_indexes``, CannotConnect, or StaleAnswer if no node with an index is current.
     """
     return await open_index(client, IndexClient, patience_s)
 
 
-async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
-    """Open a session with an index as ``connect_index`` does, but as an instance of the given class."""
+async def open_index(
+    client: Connection, kind: type[_IndexT], patience_s: float = 0.0, *, is_report: bool = False
+) -> _IndexT:
+    """Open a session with an index as ``connect_index`` does, but as an instance of the given class.
+
+    With ``is_report`` the answers are only shown, so one untrusted index is used if there is no other to confirm it.
+    """
+    index = await _find_index(client, kind, patience_s)
+    witnesses: Witnesses | None = getattr(client, "_witnesses", None)
+    if witnesses is None or witnesses.trusts(index.node.node_key):
+        return index
+    index._witnesses = witnesses.for_index()
+    try:
+        if not await index._witnesses.are_enough_reachable():
+            name = index.node.name
+            what = f"too few validators have a history index to confirm that of node {name}"
+            if not is_report:
+                hint = f"Keep an index at your own node, or trust {name} by naming it with --node or node="
+                raise RequestFailed(what, hint=f"{hint} ('p2pledger docs trust')", code=TOO_FEW_INDEXES)
+            logging.getLogger("p2pledger").warning("this report is unconfirmed: %s", what)
+            index._witnesses.close()
+            index._witnesses = None
+    except BaseException:
+        index.end_node_session()
+        raise
+    return index
+
+
+async def _find_index(client: Connection, kind: type[_IndexT], patience_s: float) -> _IndexT:
     began_s, refused_s, away_s = trio.current_time(), None, 0.0
     while True:
         refusal: P2PLedgerError = CannotConnect("no node is running")

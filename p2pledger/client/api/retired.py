@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.index import Earlier, open_index
+from p2pledger.client.api.index import TOO_FEW_INDEXES, Earlier, open_index
 from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import NodeRefused, RequestFailed
@@ -45,23 +45,28 @@ async def fetch_retention_status(client: Queries) -> Retirement:
 
 
 @asynccontextmanager
-async def open_history(client: Queries, height: int) -> AsyncIterator[Earlier]:
-    """Open the newest state of an index that has reached a height.
+async def open_history(client: Queries, height: int, *, is_report: bool = False) -> AsyncIterator[Earlier]:
+    """Open the newest state of an index that has reached a height. ``is_report`` is as in ``open_index``.
 
-    Raises RequestFailed ``no_index``, ``cannot_connect`` or ``index_behind``.
+    Raises RequestFailed ``no_index``, ``too_few_indexes``, ``cannot_connect`` or ``index_behind``.
     """
     past: Earlier | None = None
     try:
         with trio.move_on_after(INDEX_TIMEOUT_S) as waiting:
             try:
-                past = await open_index(client, Earlier)
+                past = await open_index(client, Earlier, is_report=is_report)
             except (CannotConnect, NodeRefused) as error:
                 raise RequestFailed(
                     "no node with a history index answers", why=str(error), code="cannot_connect"
                 ) from None
             while (reached := (await past.index_status()).height) < height:  # noqa: ASYNC110 (another process)
                 await trio.sleep(_PAUSE_S)
+            if not past._trusts_node:  # The indexes must agree on the block, and one of them must not choose it.
+                reached = max(height, client.seen_height)
             past.of = await past.resolve_moment(reached)
+            while past.of.height < reached:
+                await trio.sleep(_PAUSE_S)
+                past.of = await past.resolve_moment(reached)
         if past is None or waiting.cancelled_caught:
             what = f"the answer needs the history up to height {height}, and no index has reached that height"
             raise RequestFailed(what, hint="Ask again when it has caught up", code="index_behind")
@@ -84,7 +89,7 @@ async def fetch_retired_view(
             async with open_history(client, height) as past:
                 return await past.view(kind, name, *arguments)
         except RequestFailed as error:
-            if error.code not in (*INDEX_UNAVAILABLE_CODES, *UNKNOWN_RECORD_CODES):
+            if error.code not in (*INDEX_UNAVAILABLE_CODES, TOO_FEW_INDEXES, *UNKNOWN_RECORD_CODES):
                 raise
             if error.code in UNKNOWN_RECORD_CODES:
                 if refusal.code != "retired":
@@ -144,7 +149,7 @@ async def past_identifiers(client: Queries, kind: str, digits: str) -> list[Iden
         async with nullcontext(client) if isinstance(client, Earlier) else open_history(client, height) as past:
             return list((await past.view(Identifiers, "past_identifiers", kind, digits)).statement.lines)
     except RequestFailed as error:
-        if error.code not in (*INDEX_UNAVAILABLE_CODES, "pruned", "unknown_view"):
+        if error.code not in (*INDEX_UNAVAILABLE_CODES, TOO_FEW_INDEXES, "pruned", "unknown_view"):
             raise
         return None
 
@@ -155,7 +160,7 @@ async def fetch_record_proof(client: Queries, identifier: bytes) -> bytes:
     Raises RequestFailed ``unknown_record``, ``not_entitled``, ``wrong_engine``, or a code of ``open_history``.
     """
     parts: list[RetiredPart] = []
-    async with open_history(client, (await fetch_retention_status(client)).height) as past:
+    async with open_history(client, (await fetch_retention_status(client)).height, is_report=True) as past:
         while not parts or (parts[-1].next and len(parts) < _MAX_PROOF_PARTS):
             parts.append(await past.record_proof_part(identifier, len(parts)))
     turns, needed = list[bytes](), validator_proofs_needed(parts)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import chain
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar
 
 import trio
 
@@ -18,7 +18,7 @@ from p2pledger.client.api.proving_client import ProvingClient
 from p2pledger.client.api.transaction_lookup import outcomes_from_index, outcomes_in_block
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.engine.rpc.connection import TimedOut, session_end_error
+from p2pledger.engine.rpc.connection import Endpoint, TimedOut, session_end_error
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
     MAX_MESSAGE_BYTES,
@@ -33,6 +33,10 @@ from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
+
+if TYPE_CHECKING:  # A client of a development cluster needs neither.
+    from p2pledger.client.api.confirmed_outcomes import ConfirmedOutcomes
+    from p2pledger.engine.rpc.witnesses import Trust
 
 __all__ = ["MAX_SUBMITTED", "Settlements", "Submission", "Submissions"]
 
@@ -167,6 +171,17 @@ class Submissions(ProvingClient):
         """The number of calls that have begun to wait for that event."""
         self._settlement_streams: list[Settlements] = []
         self._progress_streams: list[ProgressStream] = []
+        self._confirmed_outcomes: ConfirmedOutcomes | None = None
+        self._has_submitted_untrusted = False
+        """Whether an untrusted node has had a transaction. It may keep the bytes, whatever it has answered."""
+
+    def _trust_only(self, trust: Trust, endpoints: Callable[[], Iterable[Endpoint]] = tuple) -> None:
+        """Have enough validators confirm the answers of all other nodes. ``endpoints`` are further ones to ask."""
+        from p2pledger.client.api.confirmed_outcomes import ConfirmedOutcomes
+        from p2pledger.engine.rpc.witnesses import Witnesses
+
+        self._witnesses = witnesses = Witnesses(self, trust, endpoints)
+        self._confirmed_outcomes = ConfirmedOutcomes(self, witnesses, self._publish_outcomes)
 
     async def submit(self, transactions: Sequence[bytes]) -> Submission:
         """Submit signed transactions in as few messages as possible, and return one code for each.
@@ -182,20 +197,23 @@ class Submissions(ProvingClient):
         await self._resume_session()
         if self.before_submit is not None:
             await self.before_submit()
-        questions = []
+        questions, confirming = [], None
         for group in groups:
             await self._session.wait_queued_below(_MAX_QUEUED_BYTES)
             if self._deferred_ids:
                 self._drop_deferred(group)
             questions.append(self._send_request(Submit, group))
             self._submission_session = self._session
+            if self._confirmed_outcomes is not None and not self._trusts_node:
+                confirming, self._has_submitted_untrusted = self._confirmed_outcomes, True
+                confirming.expect(group)
         codes: list[int] = []
         retry_after_ms = 0
         for question, group in zip(questions, groups, strict=True):
             answer = await self._wait_with_watchdog(question)
             if not isinstance(answer, Submitted) or len(answer.codes) != len(group):
                 raise self._protocol_error("the node replied to a submission with an unexpected message")
-            codes += answer.codes
+            codes += answer.codes if confirming is None else await confirming.confirm_codes(group, answer.codes)
             retry_after_ms = max(retry_after_ms, answer.retry_after_ms)
         return Submission(tuple(codes), retry_after_ms)
 
@@ -323,6 +341,8 @@ class Submissions(ProvingClient):
 
     def _end_session(self) -> None:
         super()._end_session()
+        if self._confirmed_outcomes is not None:
+            self._confirmed_outcomes.end_session()
         streams: list[_Stream[Any]] = [*self._settlement_streams, *self._progress_streams]
         for stream in streams:
             stream.end()
@@ -335,6 +355,10 @@ class Submissions(ProvingClient):
 
     def _handle_notification(self, message: Message) -> bool:
         match message:
+            case Settled() if self._confirmed_outcomes is not None and not self._trusts_node:
+                self._confirmed_outcomes.receive(message)
+            case Progress() if not self._trusts_node:
+                pass  # Nothing can confirm an outcome before it is final.
             case Settled():
                 self._publish_outcomes(message)
             case Progress():

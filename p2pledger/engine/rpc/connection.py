@@ -35,7 +35,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
 
-__all__ = ["Connection", "ConnectionLost", "NodeRefused", "RequestFailed", "TimedOut"]
+__all__ = ["Connection", "ConnectionLost", "NodeRefused", "RequestFailed", "TimedOut", "Unconfirmed"]
 
 _REFUSAL_HINTS: Final = {
     "wrong_network": "The node and the genesis belong to different networks",
@@ -65,6 +65,15 @@ class ConnectionLost(P2PLedgerError):
 
     code = "connection_lost"
     exit_code = 4
+
+
+class Unconfirmed(ConnectionLost):
+    """Too few validators confirm what an untrusted node says.
+
+    As after a lost session, nothing is known: submitted transactions may still become final.
+    """
+
+    code = "unconfirmed"
 
 
 class TimedOut(P2PLedgerError):

@@ -7,6 +7,8 @@ client has already seen counts as stale.
 
 A read whose session is lost tries each known node once, and is repeated there. Use ``read_with_retry`` for calls that
 must also survive a restart of their only node.
+
+At a node that the client does not trust, each read is answered by its witnesses instead (``witnesses.py``).
 """
 
 from __future__ import annotations
@@ -14,14 +16,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from math import inf
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 import trio
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.background import background_tasks
-from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, PendingRequest, TimedOut
+from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, PendingRequest, TimedOut, Unconfirmed
 from p2pledger.engine.rpc.staleness import accept_stale, is_stale_allowed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.genesis import Genesis
@@ -67,6 +69,18 @@ class NodeFreshness:
     takes_submissions: bool
 
 
+class Confirmer(Protocol):
+    """The part of ``Witnesses`` that a read needs."""
+
+    def trusts(self, node_key: bytes) -> bool: ...
+
+    def confirms(self, kind: str) -> bool: ...
+
+    async def read(
+        self, kind: str, arguments: tuple[Value, ...], min_height: int
+    ) -> tuple[_Answer, Staleness | None]: ...
+
+
 class Failover(Connection):
     """A connection that reads only from up-to-date nodes, and moves to another node when necessary."""
 
@@ -80,9 +94,22 @@ class Failover(Connection):
         self._failover_count = 0
         self._legacy_session_height: tuple[Session, int] = session, 0
         """A session of wire version 1, whose answers cannot be marked as stale, and its node's last reported height."""
+        self._witnesses: Confirmer | None = None
+        """None trusts every node, as is right if the caller has given all the addresses."""
+        self._unconfirmed_reason = ""
+        """Why the last read could not be confirmed, if it could not."""
+
+    @property
+    def _trusts_node(self) -> bool:
+        return self._witnesses is None or self._witnesses.trusts(self.node.node_key)
+
+    @property
+    def delay_reason(self) -> str:
+        """Return the known reason why transactions are not becoming final, or ""."""
+        return " | ".join(filter(None, (super().delay_reason, self._unconfirmed_reason)))
 
     async def query_connected_node(self, kind: str, *arguments: Value) -> _Answer:
-        """Return the answer of this client's node, current or not. The client stays with the node."""
+        """Return the answer of this client's node, current or not, and unconfirmed. The client stays with the node."""
         await self._resume_session()
         return self._validate_answer(await self._wait_for_response(self._send_request(Query, kind, arguments)))
 
@@ -125,8 +152,8 @@ class Failover(Connection):
             moves, seen = self._failover_count, self.seen_height
             try:
                 answer, mark = await self._read_once(kind, arguments, seen)
-            except ConnectionLost:
-                if self.is_closed:
+            except ConnectionLost as error:
+                if self.is_closed or isinstance(error, Unconfirmed):
                     raise
                 if moves == self._failover_count:
                     losses += 1
@@ -150,6 +177,11 @@ class Failover(Connection):
 
     async def _read_once(self, kind: str, arguments: tuple[Value, ...], seen: int) -> tuple[_Answer, Staleness | None]:
         await self._resume_session()
+        is_trusted = self._trusts_node
+        if not is_trusted and self._witnesses is not None and self._witnesses.confirms(kind):
+            if self._is_lost:
+                raise self.connection_lost_error()
+            return await self._witnesses.read(kind, arguments, seen)
         session, is_present = self._session, kind in CURRENT_STATE_QUERIES
         height = self._legacy_session_height[1] if self._legacy_session_height[0] is session else 0
         if is_present and session.identity.wire_version == 1 and (height < seen or kind == "current"):
@@ -168,7 +200,8 @@ class Failover(Connection):
             if kind in _QUERIES_WITH_LEADING_HEIGHT and answer.result and type(answer.result[0]) is int:
                 height = answer.result[0]
             self._legacy_session_height = session, height
-        self.seen_height = max(self.seen_height, height)
+        if is_trusted:
+            self.seen_height = max(self.seen_height, height)
         if (
             self.discover_endpoints is not None
             and trio.current_time() >= self._discovery_due_s

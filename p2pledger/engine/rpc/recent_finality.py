@@ -56,7 +56,7 @@ async def verify_recent_header(
 
     Raises PeerFault, P2PLedgerError ``node_behind`` if it is below ``start``, and RequestFailed ``no_turns``.
     """
-    if header == start.header:
+    if header == start.header and start.validators is not None:
         return start
     if header.epoch > _MAX_EPOCH:
         raise PeerFault(f"the header of height {header.height} has an impossible epoch", code="wrong_epoch")

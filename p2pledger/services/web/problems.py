@@ -44,6 +44,7 @@ _STATUS: Final = {
     "index_starting": HTTPStatus.SERVICE_UNAVAILABLE,
     "cannot_connect": HTTPStatus.BAD_GATEWAY,
     "connection_lost": HTTPStatus.BAD_GATEWAY,
+    "unconfirmed": HTTPStatus.BAD_GATEWAY,
     "refused": HTTPStatus.BAD_GATEWAY,
     "too_long": HTTPStatus.GATEWAY_TIMEOUT,
     "timeout": HTTPStatus.GATEWAY_TIMEOUT,

@@ -93,3 +93,36 @@ async def test_a_restart_replaces_the_validators_of_an_earlier_pin():
     assert found.validators.hash == genesis.restarts[0].validators.hash
     with pytest.raises(PeerFault):
         await Lister(true_history(), genesis=genesis).verify(pin)
+
+
+class Repeater(Source):
+    """A node that answers each query for validators with the same lines."""
+
+    def __init__(self, lines=()):
+        super().__init__(true_history())
+        self.genesis, self.lines, self.pages = GENESIS, lines, 0
+
+    async def query(self, kind, *arguments):
+        assert kind == "rows"
+        self.pages += 1
+        assert self.pages < 100, "the client keeps asking"
+        return HEIGHT, self.lines
+
+
+async def test_a_header_with_a_huge_epoch_is_a_fault_of_the_node():
+    header, certificate = changed(true_history().header(1), epoch=2**63, height=2**63)
+    with pytest.raises(PeerFault):
+        await verify_recent_header(Repeater(), first_checkpoint(GENESIS, ()), header, certificate.encode())
+
+
+async def test_a_page_of_validators_that_repeats_is_a_fault_of_the_node():
+    history, line = true_history(), (validators_key(0), ValidatorsRow(GENESIS.validator_set.members).encode())
+    header, certificate = history.header(HEIGHT), history.certificates[HEIGHT].encode()
+    with pytest.raises(PeerFault):
+        await verify_recent_header(Repeater((line,)), first_checkpoint(GENESIS, ()), header, certificate)
+
+
+async def test_the_validators_of_a_pinned_header_are_found_while_it_is_the_newest():
+    history = true_history()
+    found = await Lister(history).verify(history.header(HEIGHT), height=HEIGHT)
+    assert found.validators.members == SUCCESSORS.members

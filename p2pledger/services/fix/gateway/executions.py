@@ -146,6 +146,9 @@ class LiveExecutions(Stream[Any]):
         self._save_progress()
         if not self._is_connected:
             await self._node.reconnect()
+        if not self._node._trusts_node:  # Each node has a window of its own, so only indexes confirm each other.
+            self._is_connected, self._has_window = True, False
+            return await super()._request_page(account, asset)
         self._is_connected, asked_s = False, trio.current_time()
         try:
             answer = await _ask_node(self._node, account, self._position)
