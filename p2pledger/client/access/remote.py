@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from contextvars import copy_context
 from dataclasses import replace
-from functools import cache, cached_property, partial
+from functools import cache, cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -37,6 +37,7 @@ from p2pledger.primitives.notation.values import Names
 if TYPE_CHECKING:
     from p2pledger.client.access.institution import Institution
     from p2pledger.engine.rpc.witnesses import Trust
+    from p2pledger.primitives.chain.blocks import Header
 
 __all__ = ["TableReader", "decimals_of", "issuer_of", "load_consortium", "require_asset", "table_rows"]
 
@@ -76,8 +77,12 @@ class RemoteNetwork:
 
     def _trust_nodes(self, institution: Institution, named: str) -> Trust:
         """Trust the institution's own node and the named one. The answers of all others need confirmation."""
-        from p2pledger.client.access.trust_anchor import load_known_headers
         from p2pledger.engine.rpc.witnesses import Trust
+
+        def known_headers() -> Sequence[Header]:
+            from p2pledger.client.access.trust_anchor import load_known_headers
+
+            return load_known_headers(self.directory, genesis)
 
         card, genesis = institution.card, self.consortium.genesis
         trusted = {bytes.fromhex(card.node_key)} if card.has_node else set()
@@ -85,7 +90,7 @@ class RemoteNetwork:
             names = [one.name for one in institution.contacts()] + [card.name] * card.has_node
             self._named_node = named if named in names else ""
             trusted |= institution.listed_node_keys(named)
-        return Trust(genesis, trusted, partial(load_known_headers, self.directory, genesis))
+        return Trust(genesis, trusted, known_headers)
 
     @cached_property
     def names(self) -> Names:

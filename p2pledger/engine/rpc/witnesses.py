@@ -22,7 +22,7 @@ from contextlib import suppress
 from dataclasses import field, replace
 from functools import cached_property
 from math import inf
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
 
@@ -39,7 +39,6 @@ from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.engine.rpc.connection import ConnectionLost, Endpoint, NodeRefused, RequestFailed, Unconfirmed
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.engine.rpc.queries import NodeQueries, decode_reply
-from p2pledger.engine.rpc.recent_finality import Checkpoint, first_checkpoint, verify_recent_header
 from p2pledger.engine.rpc.staleness import IgnoreStaleness
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -51,6 +50,9 @@ from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.reasons import TRIAL_REASONS, Reason
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.queries import ProofsAnswer
+
+if TYPE_CHECKING:  # A client that stays at a trusted node verifies no header.
+    from p2pledger.engine.rpc.recent_finality import Checkpoint
 
 CONFIRMATION_TIMEOUT_S: Final = 6.0
 """How long a poll starts new rounds."""
@@ -99,6 +101,8 @@ class Trust:
     @cached_property
     def checkpoint(self) -> Checkpoint:
         """The newest header that is pinned or verified, with its validators."""
+        from p2pledger.engine.rpc.recent_finality import first_checkpoint
+
         return first_checkpoint(self._genesis, self._known_headers())
 
 
@@ -416,6 +420,8 @@ class Witnesses:
 
     async def _check_header(self, session: Failover, witness: _Witness) -> None:
         """Adopt the validators of a node's newest header if they are new and proved, and learn their addresses."""
+        from p2pledger.engine.rpc.recent_finality import verify_recent_header
+
         trust, node_key, pause_s = self._trust, session.node.node_key, _RETRY_PAUSE_S
         answer = await session.query_connected_node("proofs", ())
         if not answer.code:
