@@ -53,7 +53,9 @@ class Outturn(SchemaRecord):
     old: Annotated[int, within(1, 10**12)] = 1
     """The number of whole units held for which ``new`` is received."""
     fraction_price: Price = 0
-    """The price of one new unit at which fractions are paid in ``money``. At 0 they are forfeited."""
+    """The price of one new unit at which fractions are paid in ``money``. At 0 they are forfeited. Required if the
+    ratio makes fractions of a security.
+    """
     option: Annotated[int, within(1, MAX_OPTIONS)] = 1
     """The number of the option to which this outturn belongs, if holders have a choice."""
 
@@ -83,8 +85,8 @@ class AnnounceReorganisation(Operation):
     record_day: Day
     """The record date: the last day on which the old units exist and holders can elect."""
     outturns: Annotated[tuple[Outturn, ...], within(1, 8)]
-    """The assets that holders receive; in a split or stock dividend, the asset itself. Each entry's fraction price and
-    option may be omitted.
+    """The assets that holders receive; in a split or stock dividend, the asset itself. An entry needs its fraction
+    price if its ratio makes fractions. Its option may be omitted.
     """
     units: Annotated[int, fields.Amount("units", of="asset")] = 0
     """The units that a partial call repays, or the most that a tender accepts (0 for all)."""

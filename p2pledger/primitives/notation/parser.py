@@ -28,6 +28,7 @@ from p2pledger.primitives.notation.descriptions import (
     is_time_record,
     suggest_closest,
 )
+from p2pledger.primitives.notation.fractions import require_fraction_terms
 from p2pledger.primitives.notation.quoting import quote_names
 from p2pledger.primitives.notation.splitting import split_items, split_record, split_time_record
 from p2pledger.primitives.notation.values import Names, default_salt, operation_kind, parse_scalar
@@ -151,6 +152,7 @@ def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Cont
             fields = {**fields, "key": node}
         context.salt = default_salt(fields, salt)
         operation: Operation = parse(fields, context, b"")
+        require_fraction_terms(operation, fields, context.names.decimals)
     except InvalidInput as error:
         _add_location(error, operation_name(kind))
         raise
