@@ -12,6 +12,7 @@ from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pair
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id, table
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
+from p2pledger.cli.shared.risks import AcceptRiskOption
 from p2pledger.cli.shared.views import LookOption, plain_of, time_text
 
 if TYPE_CHECKING:
@@ -96,16 +97,21 @@ def earmark(
     wait: _Wait = False,
     timeout: _Timeout = 60.0,
     draft: DraftOption = None,
+    accept_risk: AcceptRiskOption = False,
     directories: DirectoriesOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Earmark the units that you deliver. Read the terms first: only another ledger's vote ends an earmark.
 
     All deliverers on one ledger sign together; with keys on several machines, use --draft.
+    Give the directory of each of the trade's ledgers, so that their links can be checked.
 
     \b
     Example: p2pledger link earmark bond.terms --by broker-1
     """
+    from contextlib import nullcontext
+
+    from p2pledger.client.api import upgrade_risks
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.relay.review import obstacles
     from p2pledger.services.relay.terms import load_terms
@@ -129,7 +135,8 @@ def earmark(
         say(f"earmarked on {ledger}")
         _tell(await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms)), as_json)
 
-    with_ledgers(directories, work)
+    with upgrade_risks.accept_risk() if accept_risk else nullcontext():
+        with_ledgers(directories, work)
 
 
 @command

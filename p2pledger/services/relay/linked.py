@@ -55,7 +55,14 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.relay.descriptions import Description
 from p2pledger.services.relay.link_checks import LinkChecks, predates_restart
 from p2pledger.services.relay.relayer import Relayer, with_witness
-from p2pledger.services.relay.review import obstacles, refusers_of, require_counterparts, require_links, risks
+from p2pledger.services.relay.review import (
+    obstacles,
+    refusers_of,
+    require_connected,
+    require_counterparts,
+    require_links,
+    risks,
+)
 from p2pledger.services.relay.status import PartStatus, TradeStatus, combined
 from p2pledger.services.relay.terms import WrittenLeg, terms_text
 from p2pledger.services.relay.views import hash_of, links_of, next_block_of_any, open_trades, trade_on, votes_on
@@ -212,7 +219,8 @@ class LinkedLedgers:
         """Earmark the legs on one ledger, signed by their deliverers. Only another ledger's vote ends an earmark.
 
         With ``issue``, an issuer first issues the units that it delivers, in the same transaction. Raises InvalidInput
-        ``bad_trade`` if a link between the connected ledgers would leave the trade half done.
+        ``bad_trade`` if a link would leave the trade half done, and ``risk_not_accepted`` if one of the trade's ledgers
+        is not connected, except within ``p2pledger.accept_risk()``.
         """
         return await _send(self[on], await self._earmarking(terms, on, issue), timeout_s=timeout_s)
 
@@ -335,6 +343,7 @@ class LinkedLedgers:
             raise InvalidInput(
                 f"no leg on {on} is delivered by its asset's issuer, so nothing can be issued", code="usage"
             )
+        require_connected(terms, self.ledgers)
         await require_counterparts(terms, self.ledgers, on)
         await require_links(terms, self.ledgers, on, self._checks)
         return [*(Issue(leg.asset, leg.deliverer, leg.amount) for leg in issued), terms.earmark(part.ledger)]

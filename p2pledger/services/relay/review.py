@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.upgrade_risks import is_risk_accepted
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.conditions.calendars import calendar_key
@@ -42,6 +43,22 @@ async def obstacles(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> list[st
             if part.calendar and not vote and not await _has_calendar(ledgers[on], part.calendar):
                 found.append(f"{on} has no calendar {escape_invisible(part.calendar)}")
     return found
+
+
+def require_connected(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` unless a trade's ledgers are all connected, or within ``accept_risk``.
+
+    Only the other ledger shows whether it would accept this one's proof, and whether it has returned its earmark.
+    """
+    connected = {hash_of(ledger.client) for ledger in ledgers.values()}
+    missing = [part.ledger.hex()[:16] for part in terms.parts if part.ledger not in connected]
+    if missing and not is_risk_accepted():
+        raise InvalidInput(
+            f"the link cannot be checked without a connection to the ledger {', '.join(missing)}",
+            why="if that ledger has given up the trade or the link, you would deliver and get nothing",
+            hint="Nothing was earmarked. Give each ledger's directory, or use --accept-risk or p2pledger.accept_risk()",
+            code="risk_not_accepted",
+        )
 
 
 async def require_links(terms: CrossTerms, ledgers: Mapping[str, Ledger], on: str, checks: LinkChecks) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from p2pledger import Cluster, LinkedLedgers, Reason, linked_clusters, sync
+from p2pledger import Cluster, LinkedLedgers, Reason, accept_risk, linked_clusters, sync
 from p2pledger.cli.app import app
 from p2pledger.client.api.client import TimedOut
 from p2pledger.cluster.readers import decision
@@ -29,6 +29,19 @@ from tests.services.relay.linked_trades import BOND, SALE, SMALL, earmarked, rel
 @pytest.fixture(scope="session")
 def p2pledger_options():
     return SMALL
+
+
+def test_an_earmark_needs_a_connection_to_the_other_ledger_or_an_accepted_risk(p2pledger_linked):
+    linked = p2pledger_linked.ledgers
+    terms = linked.terms(*SALE)
+    with sync.connect_linked(p2pledger_linked.clusters["securities"].directory) as alone:
+        with pytest.raises(InvalidInput) as raised:
+            alone.earmark(terms, "securities")
+        assert (raised.value.code, linked.trades("securities")) == ("risk_not_accepted", ())
+        with accept_risk():
+            alone.earmark(terms, "securities").check()
+    linked.earmark(terms, "cash").check()
+    assert linked.wait(terms).status == "settled"
 
 
 def test_the_fixture_settles_a_sale(p2pledger_linked):
@@ -314,7 +327,10 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
         assert "not connected to this ledger" in link("show", "one", ledgers="a")
         assert "Warning" not in link("show", "one")
         assert f"Trade {trade}\nThe legs on other" in link("earmark", "one", "--by", "broker-1", "--draft", "draft")
-        assert "waits for an earmark or a refusal on b" in link("earmark", "one", "--by", "broker-1", ledgers="a")
+        alone = "earmark", "one", "--by", "broker-1"
+        for more in (), ("--draft", "unchecked"):
+            assert "the link cannot be checked" in link(*alone, *more, ledgers="a", code=2)
+        assert "waits for an earmark or a refusal on b" in link(*alone, "--accept-risk", ledgers="a")
         assert f"broker-1 delivers 50 {BOND}" in link("trades", "broker-1")
         assert "settling" in link("earmark", "one", "--by", "broker-2")
         assert json.loads(link("finish", trade[:12], "--json"))["status"] == "settled"
