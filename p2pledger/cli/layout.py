@@ -447,6 +447,7 @@ _CONFIDENTIAL: Final = _group(
     Entry("enter", "Turn free units into notes.", "confidential.wallet:enter"),
     Entry("leave", "Turn notes into free units.", "confidential.wallet:leave"),
     Entry("lodge", "Lodge tickets, to be paid while offline.", "confidential.wallet:lodge"),
+    Entry("income", "Show or release coupons that wait.", "confidential.wallet:income"),
     Entry("withdraw", "Take notes out in public, without the keeper.", "confidential.wallet:withdraw"),
     Entry("pools", "List the pools, with their keepers and totals.", "confidential.oversight:pools"),
     Entry("enable", "Switch on an asset's confidential holdings.", "confidential.oversight:enable"),

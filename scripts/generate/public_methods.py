@@ -54,7 +54,7 @@ PUBLIC_METHODS = {
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
             approval approvals approve reject request_approval
             draft_of draft_program_call drafts each_of enter_pool enter_sides events executions find_outcome holdings
-            leave_pool lodge_tickets
+            confidential_income leave_pool lodge_tickets
             market names negotiations offering offerings operation outturns post posted program program_events
             program_runs programs publish_price read_barrier read_program record_proof recovery reorganisation
             replace_trading_order restrictions sale sales sell sign sign_posted signing submit subscriptions

@@ -125,8 +125,8 @@ def enable(
     keys = key_of(regulator, regulator_key, "--regulator-key"), key_of(keeper, keeper_key, "--keeper-key")
     operation = OpenPool(named, remote.consortium.account(regulator), *keys)
     say(
-        "note: a security's coupons and redemption money pass through the account of its keeper. "
-        "Unless that money has a pool too, they are paid in public, which shows each holding"
+        "note: a security's coupons and redemption money wait until that money has a pool too, "
+        "or their holder asks to be paid in public ('p2pledger confidential income')"
     )
     sending.send(remote, [keeper, issuer, regulator], [], lambda _: [operation])
 

@@ -1,4 +1,4 @@
-"""p2pledger confidential enter, leave, lodge and withdraw, and the confidential part of p2pledger holdings."""
+"""p2pledger confidential enter, leave, lodge, income and withdraw, and the confidential part of p2pledger holdings."""
 
 from __future__ import annotations
 
@@ -108,6 +108,44 @@ def lodge(
                 say(f"{party} can be paid in {asset}")
 
     trio.run(run)
+
+
+@command
+def income(
+    party: _Owner,
+    asset: AssetArgument,
+    pay_in_public: Annotated[
+        bool, typer.Option("--pay-in-public", help="Have it paid now. Everybody can then work out the holding.")
+    ] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the coupons and dividends that wait for a pool of their money, or for the party's tickets.
+
+    \b
+    Example: p2pledger confidential income broker-1 CND100000017@CSDC
+    """
+    import trio
+
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.confidential.reading import all_pools, pool_of
+    from p2pledger.primitives.names import asset_id
+
+    async def run() -> dict[str, str]:
+        async with wallet_ledger(RemoteNetwork(directory, hides_lookups=True), [party], [asset], node) as ledger:
+            pool = pool_of((await all_pools(ledger.client))[1], asset_id(asset))
+            if pool.redemption and pool.units:
+                say(f"note: {asset} is redeemed. To take your notes' money in public: p2pledger confidential withdraw")
+            amounts = await ledger.confidential_income(party, asset, pay_in_public=pay_in_public, timeout_s=timeout)
+            return {money: f"{amount:f}" for money, amount in amounts.items()}
+
+    amounts, column = trio.run(run), "paid" if pay_in_public else "waiting"
+    if as_json:
+        emit("p2pledger.confidential.income/1", {"member": party, "asset": asset, column: amounts})
+    else:
+        print_rows(("money", f">{column}"), list(amounts.items()))
 
 
 @command

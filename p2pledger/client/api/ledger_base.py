@@ -200,6 +200,20 @@ class LedgerBase:
         """Open a party's unfrozen notes in public and pay them out, without the keeper. Each note has an outcome."""
         return await (await self._wallet_for(who)).withdraw(asset_id(asset), timeout_s=timeout_s)
 
+    @checks_arguments
+    async def confidential_income(
+        self, who: str, asset: str, *, pay_in_public: bool = False, timeout_s: float = 60.0
+    ) -> Holdings:
+        """Return, by money, the income on a party's confidential units that their keeper has not paid yet.
+
+        Income waits while its money has no pool, or the party has no tickets. ``pay_in_public`` has the keeper pay the
+        former, which shows everybody the holding, and returns the amounts that were paid.
+        """
+        wallet = await self._wallet_for(who)
+        amounts = await wallet.waiting_income(asset_id(asset), in_public=pay_in_public, timeout_s=timeout_s)
+        decimals = await self._read_with_retry(lambda: all_decimals(self.client))
+        return Holdings({asset_text(money): amount_of(units, decimals[money]) for money, units in amounts.items()})
+
     async def _resolve_party(self, who: str) -> bytes:
         return await self._read_with_retry(lambda: self._resolver.run(partial(self._resolve_account, who)))
 

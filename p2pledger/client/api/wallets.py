@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol, TypeAlias
 
 import trio
@@ -40,6 +40,8 @@ class Wallet(Protocol):
     async def balances(self) -> list[NoteBalance]: ...
 
     async def lodge(self, asset: bytes, *, timeout_s: float) -> None: ...
+
+    async def waiting_income(self, asset: bytes, *, in_public: bool, timeout_s: float) -> Mapping[bytes, int]: ...
 
     async def enter(self, asset: bytes, amount: int, *, once: str, timeout_s: float) -> Outcome: ...
 

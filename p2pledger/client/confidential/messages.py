@@ -6,15 +6,16 @@ policy. It sends one request at a time.
     request   = [name, [field, ...]]
     response  = [0, [field, ...]]  or  [1, [code, what, why]]
 
-    request     response    purpose
-    Begin       Position    the account's notes, and the fate of earlier attempts at the same payment
-    Lodge       Nothing     tickets by which others pay the account while it is offline
-    TicketFor   Ticket      one of a receiver's tickets
-    Settle      Result      the keeper signs, pays for and submits a transaction of one leg
-    Meet        Ticket      at the security's keeper: the counterparty's ticket, or none yet
-    Offer       Body        a party's leg; the response has both
-    Cosign      Signatures  the signatures of a keeper that does not submit
-    Sign        Result      a party's signatures; the keeper submits when it has both
+    request     response       purpose
+    Begin       Position       the account's notes, and the fate of earlier attempts at the same payment
+    Lodge       Nothing        tickets by which others pay the account while it is offline
+    TicketFor   Ticket         one of a receiver's tickets
+    Income      WaitingIncome  the account's unpaid coupons; it can ask to have them paid in public
+    Settle      Result         the keeper signs, pays for and submits a transaction of one leg
+    Meet        Ticket         at the security's keeper: the counterparty's ticket, or none yet
+    Offer       Body           a party's leg; the response has both
+    Cosign      Signatures     the signatures of a keeper that does not submit
+    Sign        Result         a party's signatures; the keeper submits when it has both
 
 A payment's *marker* is the salt of its change ticket. The first half stands for the payment's reference and the second
 for its terms. It is stored in the change note, so a keeper recognises a repeated payment from the ledger alone.
@@ -41,6 +42,7 @@ MAX_TICKETS: Final = 32
 """The most tickets that a keeper holds for one account."""
 MAX_LISTED_NOTES: Final = 128
 MAX_EARLIER_MARKERS: Final = 32
+MAX_INCOME_LINES: Final = 1_024
 REFERENCE_BYTES: Final = 16
 """The length of the first part of a payment's marker, which is derived from the payment's reference."""
 VALIDITY_MS: Final = 60_000
@@ -137,6 +139,26 @@ class Ticket(Reply):
 
 
 @dataclass(frozen=True, slots=True)
+class Income(Reply):
+    asset: AssetName
+    in_public: bool
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingShare:
+    """A holder's unpaid share of one income. If it is paid ``in_notes``, it only waits for the holder's tickets."""
+
+    money: AssetName
+    amount: int
+    in_notes: bool
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingIncome(Reply):
+    shares: Annotated[tuple[WaitingShare, ...], within(0, MAX_INCOME_LINES)]
+
+
+@dataclass(frozen=True, slots=True)
 class Consent:
     """An account's private consent to a transaction: its keys' signatures over ``consent_message``."""
 
@@ -204,9 +226,9 @@ class _Refusal(Reply):
     why: Annotated[str, within(0, 1_024)]
 
 
-Request: TypeAlias = Begin | Lodge | TicketFor | Settle | Meet | Offer | Cosign | Sign
+Request: TypeAlias = Begin | Lodge | TicketFor | Income | Settle | Meet | Offer | Cosign | Sign
 _REQUEST_TYPES: Final[dict[str, type[Request]]] = {
-    kind.__name__: kind for kind in (Begin, Lodge, TicketFor, Settle, Meet, Offer, Cosign, Sign)
+    kind.__name__: kind for kind in (Begin, Lodge, TicketFor, Income, Settle, Meet, Offer, Cosign, Sign)
 }
 
 

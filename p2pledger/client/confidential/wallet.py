@@ -16,6 +16,7 @@ legs expire on the ledger after ``VALIDITY_MS``.
 from __future__ import annotations
 
 import secrets
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -59,6 +60,7 @@ from p2pledger.primitives.responses.confidential import PoolLine
 from p2pledger.primitives.text.amounts import amount_text
 
 _T = TypeVar("_T")
+_INCOME_POLL_S: Final = 0.5
 _PAUSE_S: Final = 0.25
 _CONFLICT_CODES: Final = frozenset({"unknown_note", "stale_pool_key", "expired", "leg_expired"})
 """The refusal codes after which a new attempt can succeed.
@@ -167,6 +169,36 @@ class Wallet:
                 pass
 
         await self._retry_transient(attempt, timeout_s, "")
+
+    async def waiting_income(self, asset: bytes, *, in_public: bool = False, timeout_s: float = 60.0) -> Counter[bytes]:
+        """Return the account's unpaid income on an asset, by money, as its keeper reports it.
+
+        With ``in_public``, have the keeper pay in public the part whose money has no open pool, and return that part.
+        """
+        released = Counter[bytes]()
+
+        async def attempt() -> Counter[bytes]:
+            _, pools = await all_pools(self._client)
+            pool = pool_of(pools, asset)
+            if pool.status == "closed":  # Its address can no longer be changed.
+                served = (each for each in pools.values() if each.keeper == pool.keeper and each.status != "closed")
+                pool = next((each for each in served if each.address), pool)
+            policies = Policies(self._client, self._signer, pool.keeper)
+            keys = await self._signing_keys(policies)
+            async with self._open_keeper_session(pool, await policies.of(pool.keeper), keys) as channel:
+                while True:
+                    answer = await channel.send_request(messages.Income(asset, in_public), messages.WaitingIncome)
+                    waiting = Counter[bytes]()
+                    for share in answer.shares:
+                        waiting[share.money] += 0 if in_public and share.in_notes else share.amount
+                    if not in_public:
+                        return waiting
+                    released.update(waiting - released)
+                    if not waiting.total():
+                        return released
+                    await trio.sleep(_INCOME_POLL_S)
+
+        return await self._retry_transient(attempt, timeout_s, "", "the keeper has not paid the income yet")
 
     async def enter(self, asset: bytes, amount: int, *, once: str = "", timeout_s: float = 60.0) -> Outcome:
         """Turn free units into a note. The account and the amount are public."""

@@ -1,13 +1,16 @@
 """Distributes the coupons and redemptions that a pool has received in public.
 
-1. The keeper *collects* the money, which stays in the pool's account. That transaction's salt carries the record time,
-   and whether the money has an open pool.
+1. The keeper *collects* the money, which stays in the pool's account. That transaction's salt carries the record time.
 2. The register finds the collection in the blocks, and shares it by the notes of that time, rounding down. A redemption
    is shared by the notes that were redeemed since the collection before.
-3. The pool's account enters the money's pool with the total, and pays each holder. Money without an open pool is
-   paid in public. A holder without tickets is paid once it has lodged some, or in public once that pool closes. The
-   share of a note that the keeper cannot read is paid in public once its owner has withdrawn it.
+3. The pool's account enters the money's pool with the total, and pays each holder. A holder without tickets is paid
+   once it has lodged some. The share of a note that the keeper cannot read is paid in public once its owner has
+   withdrawn it.
 4. The rest of the rounding goes to the issuer.
+
+A public payment shows the holding. So while the money has no open pool, each share waits in the pool's account, which
+the keeper's creditors cannot reach, until its holder asks for it. The notes of a redeemed bond wait likewise: their
+owners can withdraw the money themselves.
 
 The blocks show which steps are done: a public payment by its salt, and one in notes by the ticket of its change. Both
 derive from the collection, so a crash or the loss of the store repeats none of them. Each income and each collection
@@ -18,7 +21,7 @@ collections only if it has these keys. It pays nothing of a collection whose not
 collector did, because it would not recognise the earlier payments.
 
 Under rules version 5 the money must pass through the keeper's own account. It is left in the pool while a debt or a
-regulatory order could take it there.
+regulatory order could take it there, or it would have to wait there.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
@@ -36,6 +40,7 @@ import trio
 from p2pledger.client.api.client import Refused as LedgerRefused
 from p2pledger.client.api.client import TimedOut
 from p2pledger.client.confidential import group
+from p2pledger.client.confidential.messages import MAX_INCOME_LINES, WaitingIncome, WaitingShare
 from p2pledger.client.confidential.notes import NoteContents
 from p2pledger.client.confidential.wallet import Wallet, change_ticket
 from p2pledger.market.conditions.concerns import account_flags, is_concerned
@@ -56,7 +61,7 @@ from p2pledger.primitives.market.confidential import (
 )
 from p2pledger.primitives.names import asset_text
 from p2pledger.services.keeper.compliance import require_unheld
-from p2pledger.services.keeper.register import IN_NOTES, IN_PUBLIC, PASSED_ON, paid_by_hand
+from p2pledger.services.keeper.register import IN_NOTES, PASSED_ON, paid_by_hand
 from p2pledger.services.keeper.signing import Keeper
 
 _LOG: Final = logging.getLogger("p2pledger.keeper")
@@ -73,7 +78,6 @@ class _Collection:
     amount: int
     record_ms: int
     """The record time of the income; 0 for a redemption."""
-    in_notes: bool
     payer: bytes
     """The account that has the money: the pool's, or the keeper's if it was collected under rules version 5."""
     collector: bytes
@@ -88,12 +92,16 @@ class _Collection:
         return f"income {(self.id + account).hex()}"
 
     def is_public(self, claimant: _Claimant) -> bool:
-        """Return whether a claimant must be paid by a public transfer instead of a confidential note.
+        """Return whether a claimant is paid by a public transfer without asking for it.
 
-        That applies to the collecting keeper, which lodges no tickets; to a pool's account, which cannot receive such a
-        note; and to the owner of a note that was already opened in public.
+        That applies to a pool's account, which cannot receive a note, and to the owner of a note that was already
+        opened in public.
         """
-        return bool(claimant.note or claimant.account == self.collector or pooled_asset(claimant.account))
+        return bool(claimant.note or pooled_asset(claimant.account))
+
+    def takes_notes(self, claimant: _Claimant) -> bool:
+        """Return whether a claimant can be paid in notes. The collecting keeper lodges no tickets."""
+        return not self.is_public(claimant) and claimant.account != self.collector
 
 
 class _Claimant(NamedTuple):
@@ -106,11 +114,26 @@ class _Claimant(NamedTuple):
     note: bytes = b""
 
 
+class _Shares(NamedTuple):
+    """A collection's division. ``rest`` is what rounding and the ``hidden`` units of unknown owners leave."""
+
+    owed: dict[_Claimant, int]
+    unpaid: list[_Claimant]
+    rest: int
+    hidden: int
+
+
 class Distributor:
     def __init__(self, keeper: Keeper) -> None:
         self._keeper, self._db = keeper, keeper.register.db
         self._retries: dict[bytes, tuple[float, float]] = {}
         """For each step that has failed: the time of its next attempt, and the pause before it."""
+        self._unpaid: dict[bytes, dict[_Claimant, int]] = {}
+        """The unpaid shares of each collection, for the holders' queries."""
+        self._asked: dict[bytes, set[bytes]] = {}
+        """The holders that want a collection's share in public. A wallet repeats its request until it is paid."""
+        self._idle: dict[bytes, tuple[bool, int]] = {}
+        """The collections that only wait for a pool or a request, each with its ``_circumstances`` of that time."""
 
     @property
     def failing_steps(self) -> int:
@@ -127,14 +150,42 @@ class Distributor:
             for line in pool.income:
                 if line.action != pool_income_id(line.money):
                     await self._try(asset, line.action, partial(self._collect, asset, line.action))
+        for collection in self._collections():
+            if self._idle.get(collection.id) != self._circumstances(collection):
+                await self._try(collection.asset, collection.id, partial(self._distribute, collection))
+
+    async def report_waiting(self, account: bytes, asset: bytes, *, in_public: bool) -> WaitingIncome:
+        """Return a holder's oldest unpaid shares. With ``in_public``, release those that cannot be paid in notes."""
+        claimant, lines = _Claimant(account), list[WaitingShare]()
+        async with self._keeper.current():
+            for collection in (each for each in self._collections() if each.asset == asset):
+                if collection.id not in self._unpaid:
+                    with suppress(InvalidInput):  # The distribution reports it.
+                        self._divide(collection)
+                share = self._unpaid.get(collection.id, {}).get(claimant)
+                if not share or len(lines) == MAX_INCOME_LINES:
+                    continue
+                in_notes = self._has_open_pool(collection.money) and collection.takes_notes(claimant)
+                lines.append(WaitingShare(collection.money, share, in_notes))
+                if in_public and not in_notes and account not in self._asked.setdefault(collection.id, set()):
+                    self._asked[collection.id].add(account)
+                    self._retries.pop(asset + collection.id, None)
+        return WaitingIncome(tuple(lines))
+
+    def _collections(self) -> list[_Collection]:
         rows = self._db.execute(
-            "SELECT id, asset, money, amount, record_ms, in_notes, collector, unread"
+            "SELECT id, asset, money, amount, record_ms, collector, unread"
             " FROM collections LEFT JOIN segregated ON id = collection ORDER BY height"
         )
-        for identifier, asset, money, amount, record_ms, in_notes, collector, unread in rows.fetchall():
+        found = []
+        for identifier, asset, money, amount, record_ms, collector, unread in rows.fetchall():
             payer = pool_account(asset) if collector else self._keeper.account
-            terms = int.from_bytes(amount, "big"), record_ms, bool(in_notes), payer, collector or payer, unread
-            await self._try(asset, identifier, partial(self._distribute, _Collection(identifier, asset, money, *terms)))
+            terms = int.from_bytes(amount, "big"), record_ms, payer, collector or payer, unread
+            found.append(_Collection(identifier, asset, money, *terms))
+        return found
+
+    def _circumstances(self, collection: _Collection) -> tuple[bool, int]:
+        return self._has_open_pool(collection.money), len(self._asked.get(collection.id, ()))
 
     async def _try(self, asset: bytes, subject: bytes, step: Callable[[], Awaitable[None]]) -> None:
         """Run a step unless it is pausing. Each failure doubles its pause, and delays no other step."""
@@ -168,8 +219,8 @@ class Distributor:
         if line.is_redemption and self._db.execute(gap, [asset, line.overdue_ms - OVERDUE_MS]).fetchone():
             raise _by_hand("the register may lack some of the redeemed notes")
         operation = PayPoolIncome(keeper.account, asset, action, line.money, line.left, payer)
-        way = IN_NOTES if self._has_open_pool(line.money) else IN_PUBLIC
-        (await keeper.transact([operation], way + unread.to_bytes(2, "big") + record_ms.to_bytes(6, "big"))).check()
+        salt = IN_NOTES + unread.to_bytes(2, "big") + record_ms.to_bytes(6, "big")
+        (await keeper.transact([operation], salt)).check()
 
     async def _safe_account(self, asset: bytes, money: bytes) -> bytes:
         """Return the account into which a pool's income is collected. Raises InvalidInput if it could be lost there."""
@@ -178,6 +229,8 @@ class Distributor:
         if Gate.SEGREGATED_ASSETS.applies(header.protocol_version):
             return pool_account(asset)
         await self._require_unclaimed(money)
+        if not self._has_open_pool(money):
+            raise _by_hand(f"{asset_text(money)} has no pool, and would have to wait in the keeper's own account")
         return keeper.account
 
     async def _require_unclaimed(self, money: bytes) -> None:
@@ -192,6 +245,8 @@ class Distributor:
         async with self._keeper.current():
             pool = self._keeper.pool(asset)
             self._keeper.register.hidden_units(asset)  # The ledger deletes empty notes with the pool's last unit.
+        if not self._has_open_pool(pool.money):
+            return
         if self._keeper.register.unspent(asset):
             await self._safe_account(asset, pool.money)  # Until then, the owners can withdraw the money themselves.
         notes: list[tuple[bytes, NoteContents]] = []
@@ -247,7 +302,10 @@ class Distributor:
             async with self._keeper.current():
                 unread = self._count_unread(collection.asset, collection.record_ms, collection.id)
             if collection.unread in (None, unread):
-                await self._pay_all(collection)
+                circumstances = self._circumstances(collection)
+                if not await self._pay_all(collection):
+                    self._idle[collection.id] = circumstances
+                    return
             else:
                 _LOG.warning(
                     "the income of %s that transaction %s collected is not resumed: it was shared with other keys than"
@@ -255,51 +313,76 @@ class Distributor:
                     asset_text(collection.asset),
                     collection.id.hex(),
                 )
+        for remembered in self._unpaid, self._asked, self._idle:
+            remembered.pop(collection.id, None)
         with self._db:
             self._db.execute("DELETE FROM collections WHERE id = ?", [collection.id])
             self._db.execute("DELETE FROM segregated WHERE collection = ?", [collection.id])
             self._db.execute("DELETE FROM money_tickets WHERE money NOT IN (SELECT money FROM collections)")
 
-    async def _pay_all(self, collection: _Collection) -> None:
+    def _divide(self, collection: _Collection) -> _Shares:
+        """Share a collection among its claimants. The caller holds the register."""
+        units, hidden = self._units(collection.asset, collection.record_ms, collection.id)
+        total = units.total() + hidden
+        shares = +Counter({each: collection.amount * held // total for each, held in units.items()})
+        owed = {each: share for each, share in shares.items() if each.account != collection.payer}
+        unpaid = {each: share for each, share in owed.items() if not self._is_paid(collection, each, share)}
+        self._unpaid[collection.id] = unpaid
+        return _Shares(owed, list(unpaid), collection.amount - shares.total(), hidden)
+
+    def _amount_to_enter(self, collection: _Collection, owed: dict[_Claimant, int]) -> int:
+        """Return the total of the shares that must become notes; 0 if it has entered the money's pool."""
+        secret = [each for each in owed if collection.takes_notes(each) and not self._was_sent(collection, each)]
+        total = sum(owed[each] for each in secret)
+        by_hand = sum(owed[each] for each in secret if self._has_sent(paid_by_hand(collection.id, each.account)))
+        # The payments by hand may have come before the entry or after it.
+        has_entered = any(self._is_paid(collection, _Claimant(b""), each) for each in (total, total - by_hand))
+        return 0 if has_entered else total - by_hand
+
+    async def _pay_all(self, collection: _Collection) -> bool:
+        """Make the payments that show no holding, or were asked for. Return whether no share waits."""
         keeper, money = self._keeper, collection.money
         async with keeper.current():
-            units, hidden = self._units(collection.asset, collection.record_ms, collection.id)
-            total = units.total() + hidden
-            shares = +Counter({each: collection.amount * held // total for each, held in units.items()})
-            rest = collection.amount - shares.total()
-            owed = {each: share for each, share in shares.items() if each.account != collection.payer}
-            secret = Counter({each: share for each, share in owed.items() if not collection.is_public(each)})
-            in_notes = collection.in_notes and self._has_open_pool(money)
-            unpaid = [each for each, share in owed.items() if not self._is_paid(collection, each, share)]
-            has_entered = self._is_paid(collection, _Claimant(b""), secret.total())
-        unpaid.sort(key=lambda each: group.derive(keeper.register.seeds[0], b"order", collection.id + b"".join(each)))
+            owed, unpaid, rest, hidden = self._divide(collection)
+            to_enter, pool = self._amount_to_enter(collection, owed), keeper.register.all_pools.get(money)
+            in_notes = {each for each in unpaid if collection.takes_notes(each) and self._has_open_pool(money)}
+        asked = self._asked.get(collection.id, ())
+        payable = [each for each in unpaid if each in in_notes or collection.is_public(each) or each.account in asked]
+        payable.sort(key=lambda each: group.derive(keeper.register.seeds[0], b"order", collection.id + b"".join(each)))
         wallet = Wallet(keeper.client, collection.payer, keeper.keypairs, keeper=keeper.account)
-        if in_notes and not has_entered and secret.keys() & unpaid:
-            (await wallet.enter(money, secret.total(), once=collection.reference())).check()
-        elif collection.in_notes and not in_notes and unpaid:
+        if in_notes and to_enter:
+            (await wallet.enter(money, to_enter, once=collection.reference())).check()
+        elif payable and pool is not None and pool.status == "closing":
             if collection.payer == keeper.account:
                 await self._require_unclaimed(money)
             for outcome in await wallet.withdraw(money):
                 outcome.check()
         failures: list[str] = []
-        for claimant in unpaid:
+        for claimant in payable:
             account, share = claimant.account, owed[claimant]
             try:
-                if in_notes and claimant in secret:
+                if claimant in in_notes:
                     (await wallet.transfer(account, money, share, once=collection.reference(account))).check()
                 else:
                     await self._send(collection, account, share, collection.salt(b"".join(claimant)))
             except (InvalidInput, LedgerRefused, TimedOut) as error:  # One holder must not delay the others.
                 failures.append(f"account {account.hex()[:16]}: {error}")
+            else:
+                del self._unpaid[collection.id][claimant]
         if failures:
             raise InvalidInput(f"{len(failures)} of {len(owed)} holders are not paid yet", why=failures[0])
         if hidden:
             what = "the owners of notes that the keeper cannot read are not paid yet"
             raise InvalidInput(what, hint="Each is paid after: p2pledger confidential withdraw")
+        if waiting := len(unpaid) - len(payable):
+            text = "the income of %s waits for a pool of %s, or for the requests of %d holders"
+            _LOG.info(text, asset_text(collection.asset), asset_text(money), waiting)
+            return False
         issuer = await keeper.read(lambda books, _: require_asset(books, collection.asset).issuer)
         if rest and issuer != collection.payer and not self._has_sent(paid_by_hand(collection.id, issuer)):
             await self._send(collection, issuer, rest, collection.salt())
         _LOG.info("the income of %s is paid to %d holders", asset_text(collection.asset), len(owed))
+        return True
 
     def _has_open_pool(self, money: bytes) -> bool:
         pool = self._keeper.register.all_pools.get(money)
@@ -308,16 +391,20 @@ class Distributor:
     def _has_sent(self, salt: bytes) -> bool:
         return self._db.execute("SELECT 1 FROM own_salts WHERE salt = ?", [salt]).fetchone() is not None
 
+    def _was_sent(self, collection: _Collection, claimant: _Claimant) -> bool:
+        """Return whether the service has paid a claimant in public."""
+        return self._has_sent(collection.salt(b"".join(claimant)))
+
     def _is_paid(self, collection: _Collection, claimant: _Claimant, amount: int) -> bool:
         """Return whether the blocks show that a claimant has been paid.
 
         If the claimant's account is empty, return whether the collection's total has entered the money's pool.
         """
         account, query = claimant.account, "SELECT 1 FROM money_tickets WHERE digest = ?"
-        if self._has_sent(collection.salt(b"".join(claimant))) or self._has_sent(paid_by_hand(collection.id, account)):
+        if self._was_sent(collection, claimant) or self._has_sent(paid_by_hand(collection.id, account)):
             return True
         payment = collection.payer, account, collection.money, amount, collection.reference(account)
-        seeds = self._keeper.register.seeds if collection.in_notes and not claimant.note else ()
+        seeds = self._keeper.register.seeds if not claimant.note else ()
         return any(self._db.execute(query, [change_ticket(seed, *payment)]).fetchone() for seed in seeds)
 
     async def _send(self, collection: _Collection, target: bytes, amount: int, salt: bytes) -> None:

@@ -79,7 +79,7 @@ CREATE TABLE IF NOT EXISTS outbox (id BLOB PRIMARY KEY, signed BLOB);
 _SCHEMA: Final = StoreSchema(_FORMAT, _TABLES)
 IN_NOTES: Final = b"p2pl.inn"
 IN_PUBLIC: Final = b"p2pl.inp"
-"""The salt prefixes of a transaction that collects income. They say whether holders are paid in notes or in public.
+"""The salt prefixes of a transaction that collects income. The second is only found in stored blocks.
 
 The rest of the salt is the number of entitled notes that the keeper cannot read (2 bytes), and the record time (6
 bytes).
@@ -234,8 +234,8 @@ class Register:
                 self._save(last, self.time_ms)
 
     def _moneys(self) -> list[bytes]:
-        """Return the money assets in which income is being distributed as confidential notes."""
-        return [money for (money,) in self.db.execute("SELECT DISTINCT money FROM collections WHERE in_notes")]
+        """Return the money assets in which income is being distributed."""
+        return [money for (money,) in self.db.execute("SELECT DISTINCT money FROM collections")]
 
     def _assume_sent(self) -> None:
         """Assume that public payments were sent if their outcome may be in a pruned block, so that none is repeated."""

@@ -325,6 +325,8 @@ class _Service:
                 return messages.Nothing()
             case messages.TicketFor(receiver):
                 return messages.Ticket(await keeper.ticket_for(account, receiver))
+            case messages.Income(asset, in_public):
+                return await self._distributor.report_waiting(account, asset, in_public=in_public)
             case messages.Settle(body, signatures, consent):
                 transaction = read_body(body)
                 if len(transaction.operations) != 1:

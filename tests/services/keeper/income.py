@@ -36,6 +36,12 @@ async def cash(desk, party):
     return await desk.held(party, CNY), (await desk.ledger.holdings(party))[CNY] - 10**7
 
 
+async def ask_in_public(desk, party, asset=BOND):
+    """Wait until a holder has unpaid income, and have it paid in public. Return the amount."""
+    await await_until(lambda: desk.own(party).confidential_income(party, asset), interval_s=0.1)
+    return (await desk.own(party).confidential_income(party, asset, pay_in_public=True))[CNY]
+
+
 async def enact(desk, *changes):
     ledger, voter = desk.ledger, desk.account("CSDC")
     made = Propose(voter, bytes(16), "A change", (Option("yes", tuple(each.encode() for each in changes)),))

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
-from tests.polling import await_until
+from tests.services.keeper.income import ask_in_public
 
 
 @pytest.mark.slow
@@ -32,5 +32,6 @@ async def test_an_owner_that_has_withdrawn_gets_its_share_of_the_arrears():
         assert await received() == [0, 1_800]
         (await ledger.transfer(C, "CCDC", CNY, 4_000)).check()
         await desk.start("CSDC")
-        await await_until(received, lambda amounts: sum(amounts) >= 10_000, interval_s=0.2)
+        assert [await ask_in_public(desk, party) for party in (A, B)] == [2_800, 1_200]
+        assert [outcome.ok for outcome in await desk.own(A).withdraw_notes(A, BOND)] == [True]
         assert await received() == [7_000, 3_000]

@@ -7,11 +7,14 @@ import pytest
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.confidential.reading import all_pools
 from p2pledger.client.confidential.wallet import Wallet
 from p2pledger.primitives.market.confidential import ReplacePoolKey
+from p2pledger.primitives.names import asset_id
 from p2pledger.services.keeper.signing import Keeper
-from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
-from tests.services.keeper.income import announce, cash, issue, logged
+from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk, open_pools
+from tests.polling import await_until
+from tests.services.keeper.income import announce, ask_in_public, cash, issue, logged
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -65,6 +68,7 @@ async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_fil
         await logged(caplog, "1 of 2 holders are not paid yet")
         await desk.stop("ICBC")
         (await desk.ledger.market.close_pool(by="ICBC", asset=CNY)).check()
+        assert await ask_in_public(desk, B) == 5000
         await logged(caplog, "is paid to 2 holders")
         await desk.stop("CSDC", loses_files=True)
         await desk.start("CSDC")
@@ -75,10 +79,58 @@ async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_fil
         assert (await desk.ledger.holdings("CCDC"))[CNY] == 50_000 - Decimal("10002.49")
 
 
-@pytest.mark.parametrize("rules", [5, 6])
-async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holder(monkeypatch, caplog, rules):
+@pytest.mark.parametrize("rules", sized([9], full=[9, 10]))
+async def test_a_coupon_waits_until_its_holder_asks_or_its_money_has_a_pool(caplog, rules):
     caplog.set_level("INFO", "p2pledger.keeper")
     async with open_desk(BOND, rules=rules) as desk:
+        await issue(desk)
+        await announce(desk, "interest", "2.50", 1)
+        await desk.cluster.fast_forward("10d")
+        await logged(caplog, "for the requests of 2 holders")
+        waiting = [await desk.own(party).confidential_income(party, BOND) for party in (A, B, C)]
+        assert waiting == [{CNY: Decimal("1.67")}, {CNY: Decimal("0.82")}, {}]
+        assert [await cash(desk, party) for party in (A, B)] == [(0, 0), (0, 0)]
+        assert (await desk.ledger.holdings("CSDC")).get(CNY, 0) == 0, "the keeper's creditors could take it"
+
+        (await desk.ledger.leave_pool(B, BOND, 33)).check()
+        assert await ask_in_public(desk, B) == Decimal("0.82")
+        await desk.stop("CSDC", loses_files=True)
+        await desk.start("CSDC")
+        assert await desk.own(B).confidential_income(B, BOND, pay_in_public=True) == {}
+        assert [await cash(desk, party) for party in (A, B)] == [(0, 0), (0, Decimal("0.82"))]
+
+        await open_pools(desk.cluster, CNY)
+        await desk.start("ICBC")
+        await desk.ledger.lodge_tickets(A, CNY)
+        await logged(caplog, "is paid to 2 holders")
+        assert [await cash(desk, party) for party in (A, B)] == [(Decimal("1.67"), 0), (0, Decimal("0.82"))]
+        assert (await desk.ledger.holdings("CCDC"))[CNY] == 50_000 - Decimal("2.49")
+
+
+async def test_a_redemption_waits_for_withdrawals_and_a_coupon_outlasts_the_pool(caplog):
+    caplog.set_level("INFO", "p2pledger.keeper")
+    async with open_desk(BOND) as desk:
+        await issue(desk)
+        await announce(desk, "interest", "100", 1)
+        await announce(desk, "redemption", "10000", 8)
+        await desk.cluster.fast_forward("17d")
+        await logged(caplog, "for the requests of 2 holders")
+        assert await ask_in_public(desk, A) == 67
+        assert [await cash(desk, party) for party in (A, B)] == [(0, 67), (0, 0)]
+        for party in (A, B):
+            assert all(outcome.ok for outcome in await desk.own(party).withdraw_notes(party, BOND))
+
+        async def status():
+            return (await all_pools(desk.ledger.client))[1][asset_id(BOND)].status
+
+        await await_until(status, "closed".__eq__, interval_s=0.1)
+        assert await ask_in_public(desk, B) == 33
+        assert [await cash(desk, party) for party in (A, B)] == [(0, 6_767), (0, 3_333)]
+
+
+async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holder(monkeypatch, caplog):
+    caplog.set_level("INFO", "p2pledger.keeper")
+    async with open_desk(BOND, rules=6) as desk:
         await issue(desk)
         kept = await desk.ledger.client.final_height() + 1
         await announce(desk, "interest", "2.50", 1)
@@ -110,14 +162,15 @@ async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holde
             (await market.issue_claim(issuer="ICBC", subject=party, topic="kyc", value="ok")).check()
         (await market.set_holder_rules(by="ICBC", asset=CNY, required="kyc")).check()
         await desk.start("CSDC")
-        # Under version 6 the ledger owes B its share, and the keeper's work is done.
-        await logged(caplog, "1 of 2 holders are not paid yet" if rules == 5 else "is paid to 2 holders")
+        for party in (A, B):
+            await ask_in_public(desk, party)
+        await logged(caplog, "is paid to 2 holders")  # The ledger owes B its share.
         await desk.stop("CSDC", loses_files=True)
         assert [await cash(desk, party) for party in (A, B)] == [(0, Decimal("1.67")), (0, 0)]
         (await market.set_holder_rules(by="ICBC", asset=CNY)).check()
         await desk.cluster.fast_forward("1d")
         caplog.clear()
         await desk.start("CSDC")
-        await logged(caplog, "is paid to 2 holders" if rules == 5 else "serving the pool")
+        await logged(caplog, "serving the pool")
         assert [await cash(desk, party) for party in (A, B)] == [(0, Decimal("1.67")), (0, Decimal("0.82"))]
         assert (await desk.ledger.holdings("CCDC"))[CNY] == 50_000 - Decimal("2.49")

@@ -9,7 +9,7 @@ from p2pledger.primitives.market.confidential import pool_account, pool_income_i
 from p2pledger.primitives.names import asset_id
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
 from tests.polling import await_until
-from tests.services.keeper.income import announce, cash, enact, issue, logged
+from tests.services.keeper.income import announce, ask_in_public, cash, enact, issue, logged
 
 pytestmark = pytest.mark.slow
 
@@ -50,6 +50,8 @@ async def test_coupons_from_before_and_after_the_upgrade_are_each_paid_once(capl
             await ledger.lodge_tickets(B, CNY)
         caplog.clear()
         await desk.start("CSDC")
+        if by_hand:
+            assert await ask_in_public(desk, B) == 33
         await logged(caplog, "is paid to 2 holders", 2)
         assert [await cash(desk, each) for each in (A, B)] == [(201, 0), (0, 99) if by_hand else (99, 0)]
         assert (await desk.held("CSDC", CNY), (await ledger.holdings("CSDC")).get(CNY, 0)) == (0, 0)

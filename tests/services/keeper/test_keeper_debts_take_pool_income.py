@@ -15,7 +15,9 @@ OWN_BOND = "DE0005140008@CSDC"
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize(("rules", "pools"), [(6, [BOND]), (6, [BOND, CNY]), (5, [BOND])], ids=["public", "notes", "5"])
+@pytest.mark.parametrize(
+    ("rules", "pools"), [(6, [BOND]), (6, [BOND, CNY]), (5, [BOND, CNY])], ids=["public", "notes", "5"]
+)
 async def test_the_principal_reaches_the_owners_and_not_the_keepers_creditor(rules, pools, caplog):
     async with open_desk(*pools, rules=rules) as desk:
         ledger, today = desk.ledger, time.time_ns() // 1_000_000 // DAY_MS
@@ -39,10 +41,12 @@ async def test_the_principal_reaches_the_owners_and_not_the_keepers_creditor(rul
         async def is_paid():
             return sum((await gains()).values()) == 10_000
 
-        if rules == 5:  # The keeper leaves the notes to their owners.
+        in_notes = rules > 5 and CNY in pools
+        if rules == 5:
             await logged(caplog, "the keeper's own debts")
+        if not in_notes:  # The keeper leaves the notes to their owners.
             for owner in (A, B):
                 await desk.own(owner).withdraw_notes(owner, BOND)
         await await_until(is_paid, interval_s=0.1)
         assert await gains() == {A: 6_700, B: 3_300, C: 0}
-        assert await desk.held(A, CNY) == (6_700 if CNY in pools else 0)
+        assert await desk.held(A, CNY) == (6_700 if in_notes else 0)

@@ -18,13 +18,15 @@ pytestmark = pytest.mark.slow
 
 @pytest.mark.parametrize("rules", [5, 6])
 async def test_a_redemption_is_paid_although_an_earlier_coupon_waits(rules):
-    async with open_desk(BOND, rules=rules) as desk:
+    async with open_desk(BOND, CNY, rules=rules) as desk:
         ledger, today, bond, money = desk.ledger, time.time_ns() // 1_000_000 // DAY_MS, asset_id(BOND), asset_id(CNY)
 
         async def send(operation):
             (await ledger.client.transact([operation], *await ledger.signing([operation]))).check()
 
         await issue(desk)  # A has 67 bonds in notes, and B 33.
+        for owner in (A, B):
+            await ledger.lodge_tickets(owner, CNY)
         terms = AnnounceAction(
             desk.account("CCDC"), b"", ActionKind.INTEREST, bond, 1, money, 100, today + 1, today + 8
         )

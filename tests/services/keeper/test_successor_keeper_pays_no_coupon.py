@@ -15,7 +15,7 @@ from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.services.keeper.signing import Keeper
 from tests.client.confidential.desk import CNY, A, B, C, open_desk
 from tests.polling import await_until
-from tests.services.keeper.income import cash, enact, logged
+from tests.services.keeper.income import ask_in_public, cash, enact, logged
 
 BOND = "CND100000017@CCDC"
 
@@ -44,7 +44,8 @@ async def pay_coupon(desk):
 @pytest.mark.slow
 @pytest.mark.parametrize("rules", [5, 6])
 async def test_a_later_coupon_is_distributed(rules):
-    async with open_desk(BOND, rules=rules) as desk:
+    async with open_desk(BOND, CNY, rules=rules) as desk:
+        await desk.ledger.lodge_tickets(A, CNY)
         (await desk.ledger.do("redeem", asset=BOND, source=A, amount=10**6 - 100)).check()
         (await desk.ledger.enter_pool(A, BOND, 100)).check()
         await replace_keeper(desk)
@@ -71,6 +72,7 @@ async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplo
         await enter_again(desk, A, 67)
         await pay_coupon(desk)
         await logged(caplog, "notes that the keeper cannot read")
+        await ask_in_public(desk, A, BOND)
         before = sum(await cash(desk, B))  # The coupon of its public units.
         assert sum(await cash(desk, A)) == 67
         await desk.stop("CSDC", loses_files=True)
@@ -108,7 +110,10 @@ async def test_a_half_distributed_coupon_is_finished_only_with_the_predecessors_
         with monkeypatch.context() as patch:
             patch.setattr(Keeper, "transact", send_except_to_b)
             await pay_coupon(desk)
-            await logged(caplog, "1 of 2 holders are not paid yet")
+            if in_notes:
+                await logged(caplog, "1 of 2 holders are not paid yet")
+            else:
+                await ask_in_public(desk, A, BOND)
             await desk.stop("CCDC")
         await enact(desk, ExpelMember(desk.account("CCDC")), NameSuccessor(desk.account("CCDC"), desk.account("CSDC")))
         if in_notes:
@@ -119,5 +124,7 @@ async def test_a_half_distributed_coupon_is_finished_only_with_the_predecessors_
         assert await gains() == [67, 0]
         await desk.stop("CSDC", loses_files=True)
         await desk.start("CSDC", "CCDC")
+        if not in_notes:
+            await ask_in_public(desk, B, BOND)
         await logged(caplog, "is paid to 2 holders")
         assert [await cash(desk, each) for each in (A, B)] == [(x, 0) if in_notes else (0, x) for x in (67, 33)]

@@ -22,6 +22,7 @@ class WrappedLedger:
     leave_pool = awaited(Ledger.leave_pool)
     lodge_tickets = awaited(Ledger.lodge_tickets)
     withdraw_notes = awaited(Ledger.withdraw_notes)
+    confidential_income = awaited(Ledger.confidential_income)
     do = awaited(Ledger.do)
     all_of = awaited(Ledger.all_of)
     find_outcome = awaited(Ledger.find_outcome)

@@ -22,6 +22,7 @@ class WrappedLedger:
     leave_pool = blocking(Ledger.leave_pool)
     lodge_tickets = blocking(Ledger.lodge_tickets)
     withdraw_notes = blocking(Ledger.withdraw_notes)
+    confidential_income = blocking(Ledger.confidential_income)
     do = blocking(Ledger.do)
     all_of = blocking(Ledger.all_of)
     find_outcome = blocking(Ledger.find_outcome)
