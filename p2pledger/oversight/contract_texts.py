@@ -120,9 +120,11 @@ async def check_text(
         return TextCheck("its hash is signed, but it was written for other terms", digest.hex())
     agreement, faults, notes = signed[0], list[str](), list[str]()
     doubts, differences = faults if draft else notes, tuple[str, ...]()
-    if wording != WORDING:
+    if wording > WORDING:
         doubts.append(f"this release lacks wording {wording}, so only the hashes were checked, not the clauses")
-    elif (standard := await _render(client, agreement, named)) != text:
+    elif draft and wording < WORDING:
+        faults.append(f"wording {wording} is out of date, so the text must be written again")
+    elif (standard := await _render(client, agreement, named, wording)) != text:
         lines = unified_diff(standard.split("\n"), text.split("\n"), lineterm="", n=0)
         differences = tuple(line for line in islice(lines, 2, None) if not line.startswith("@@"))
         if strip_names(standard, agreement) == strip_names(text, agreement):
@@ -179,7 +181,7 @@ def _list_further_operations(checked: Agreement, draft: Sequence[Operation]) -> 
     return [f"the draft also has operations that this text does not cover: {listed}"] if counts else []
 
 
-async def _render(client: Queries, agreement: Agreement, document_hash: bytes) -> str:
+async def _render(client: Queries, agreement: Agreement, document_hash: bytes, wording: int = WORDING) -> str:
     """Render with the parties' public names. Labels differ by reader, and can reveal a broker's customer."""
     names, decimals = {}, {}
     for account in agreement.accounts:
@@ -193,7 +195,7 @@ async def _render(client: Queries, agreement: Agreement, document_hash: bytes) -
         if margin.money not in decimals:
             raise InvalidInput(f"there is no asset {asset_text(margin.money)}", code="unknown_asset")
     try:
-        return render_text(replace(agreement, names=names, decimals=decimals), document_hash)
+        return render_text(replace(agreement, names=names, decimals=decimals), document_hash, wording)
     except PeerFault as error:  # Only the ledger validates the bytes of terms.
         raise InvalidInput(error.what, why=error.why, hint="Make them with encode_terms", code="bad_terms") from None
 

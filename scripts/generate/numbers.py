@@ -130,6 +130,8 @@ def header() -> str:
         "ACTIONS_OPEN": OpenAction.kind,
         "ACTIONS_CLOSED": ClosedActions.kind,
         "ACTIONS_BONUS": PendingBonus.kind,
+        "ACTION_INTEREST": int(ActionKind.INTEREST),
+        "ACTION_AMORTISATION": int(ActionKind.AMORTISATION),
         "ACTION_DIVIDEND": int(ActionKind.DIVIDEND),
         "ACTION_RIGHTS": int(ActionKind.RIGHTS),
         "ACTION_ANNOUNCED": int(ActionStatus.ANNOUNCED),

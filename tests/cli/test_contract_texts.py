@@ -59,7 +59,7 @@ async def test_an_edited_text_fails_and_a_later_wording_passes_with_a_note(ledge
     assert [(line[0], line[-4:]) for line in found.differences] == [("-", "3 %."), ("+", "1 %.")]
     may_sign, found = await check(built.text, greatest_age=1)
     assert (may_sign, found.fault) == (False, "its hash is signed, but it was written for other terms")
-    may_sign, found = await check(built.text.replace("Wording: 1", "Wording: 999").replace("Lender", "Creditor"))
+    may_sign, found = await check(built.text.replace("Wording: 2", "Wording: 999").replace("Lender", "Creditor"))
     assert (may_sign, found.ok, "only the hashes were checked" in found.notes[0]) == (False, True, True)
     may_sign, found = await check(built.text.replace('"broker-2"', '"Old Name"'))
     assert (may_sign, found.ok, found.notes) == (False, True, ("an account has another name on the ledger",))

@@ -7,7 +7,7 @@ from dataclasses import asdict
 from functools import partial
 from itertools import product
 from math import inf
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -46,9 +46,19 @@ PublishersOption = Annotated[
         "--publisher", metavar="NAME", help="A publisher of prices and rates; repeat it to add fallbacks, in order."
     ),
 ]
-GreatestAgeOption = Annotated[
-    int, typer.Option("--greatest-age", min=0, max=10_000, help="The maximum age of a price or rate, in days.")
-]
+_MARGIN_AGE_DAYS: Final = 5
+
+
+def _default_age(sending: Sending, reader: str) -> int:
+    """Return the default of ``--greatest-age``: 0 if the network's rules would apply it to fixings."""
+    from p2pledger.client.api.clocks import SigningClock
+    from p2pledger.primitives.chain.versions import Gate
+
+    async def fixings_wait(client: Queries, _: Names) -> bool:
+        return await SigningClock(client).is_in_force(Gate.FIXINGS_WAIT_FOR_THEIR_DAY)
+
+    is_for_margin_only, _ = read_view(sending.directory, sending.node, fixings_wait, reader)
+    return _MARGIN_AGE_DAYS if is_for_margin_only else 0
 
 
 @command
@@ -59,7 +69,16 @@ def agree(
     ],
     other: Annotated[str, typer.Option("--with", metavar="NAME", help="The counterparty.")],
     publishers: PublishersOption = None,
-    greatest_age: GreatestAgeOption = 5,
+    greatest_age: Annotated[
+        int | None,
+        typer.Option(
+            "--greatest-age",
+            min=0,
+            max=10_000,
+            help="The maximum age of a value for margin and close-outs, in days; by default 5. "
+            "Before rules version 10 it applies to fixings too, and is by default 0.",
+        ),
+    ] = None,
     *,
     sending: Sending,
     write_text: WriteTextOption = None,
@@ -82,10 +101,12 @@ def agree(
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
         say("initialExchangeDate is not after statusDate: the ledger treats the principal as already paid")
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
+    reader = remote.member_if_local(by) or remote.member_if_local(other)
+    if greatest_age is None:
+        greatest_age = _default_age(sending, reader) if publishers else _MARGIN_AGE_DAYS
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     identifier = operation.id.hex()
     if write_text or document:
-        reader = remote.member_if_local(by) or remote.member_if_local(other)
         sign = partial(with_text, operation=operation, path=write_text, document=document)
         operation, _ = read_view(sending.directory, sending.node, lambda client, _: sign(client), reader)
     ending = sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)
@@ -110,7 +131,12 @@ def service(
     publishers: PublishersOption = None,
     greatest_age: Annotated[
         int | None,
-        typer.Option("--greatest-age", min=0, max=10_000, help="The days for which a rate stays valid; at first 0."),
+        typer.Option(
+            "--greatest-age",
+            min=0,
+            max=10_000,
+            help="The days by which a rate may be older than its reset; at first 0.",
+        ),
     ] = None,
     *,
     sending: Sending,

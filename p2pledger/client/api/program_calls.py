@@ -45,6 +45,7 @@ from p2pledger.client.programs.compiler import (
     compile_file,
     compile_source,
     known_faults,
+    require_deployable,
     source_line,
     source_location_text,
 )
@@ -159,7 +160,11 @@ def prepare_deployment(
     allow: AllowanceInput,
     **terms: str | int,
 ) -> PreparedCall:
-    """Prepare a deployment. ``terms`` are ``name``, ``slots`` and ``salt``. Raises InvalidInput ``missing_feature``."""
+    """Prepare a deployment. ``terms`` are ``name``, ``slots`` and ``salt``.
+
+    Raises InvalidInput ``missing_feature`` or ``outdated_template``.
+    """
+    require_deployable(compiled.source)
     coder = AbiCoder(compiled.interface, names, {}, now_ms)
     constructor, name = coder.interface.constructor, terms.get("name") or compiled.name
     if "@" in str(name):

@@ -46,7 +46,7 @@ VYPER_VERSION: Final = "0.4.3"
 COMPILER: Final = f"vyper {VYPER_VERSION}"
 TEMPLATES: Final = ("blank", "escrow", "autocallable", "revenue_share")
 SUPERSEDED_TEMPLATES: Final = ("autocallable_1", "autocallable_2")
-"""Templates of earlier releases. They stay compiled, so that a copy can be deployed and verified without a compiler."""
+"""Templates of earlier releases. They stay compiled, so that a deployed copy can be verified without a compiler."""
 TEMPLATE_FOLDER: Final = Path(__file__).with_name("templates")
 _TIMEOUT_S: Final = 120
 _ASSET_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
@@ -101,6 +101,17 @@ def known_faults(source: bytes) -> tuple[str, ...]:
         )
         return (warning,)
     return ()
+
+
+def require_deployable(source: bytes) -> None:
+    """Raise InvalidInput ``outdated_template`` for a copy, modified or not, of an earlier template autocallable."""
+    if b"def _follow_price(" in source and b"first_price(" not in source:
+        raise InvalidInput(
+            "the program stems from an earlier template autocallable",
+            why="from rules version 10 on, it would take the correction of a price for a split, and change its strike",
+            hint="Start again from: p2pledger program new NAME --template autocallable",
+            code="outdated_template",
+        )
 
 
 def _load_template(name: str) -> CompiledProgram:

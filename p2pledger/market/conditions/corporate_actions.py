@@ -44,7 +44,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
@@ -295,10 +295,22 @@ def open_actions_of(books: Books, asset: bytes) -> list[bytes]:
     return [key[17:49] for key, _ in books.rows(OpenAction, OpenAction.prefix(asset))]
 
 
-def ex_dated_actions(books: Books, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
-    """Yield (identifier, row) for an asset's open dividends and rights issues, and its pending bonus issue."""
+def outdates_prices(books: Books, block: BlockContext, terms: AnnounceAction) -> bool:
+    """Return whether the asset's prices include an action's income until its ``ex_ms``.
+
+    No accrued interest is ever added to a price, so a security's price includes its coupon until the record date ends.
+    Money is always worth its face value.
+    """
+    if terms.kind.has_ex_date:
+        return True
+    is_coupon = terms.kind.pays_income and block.has(Gate.COUPONS_OUTDATE_PRICES)
+    return is_coupon and require_asset(books, terms.asset).kind is not AssetKind.MONEY
+
+
+def ex_dated_actions(books: Books, block: BlockContext, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
+    """Yield (identifier, row) for an asset's open actions that outdate prices, and its pending bonus issue."""
     for identifier in open_actions_of(books, asset):
-        if (row := require_action(books, identifier)).terms.kind.has_ex_date:
+        if outdates_prices(books, block, (row := require_action(books, identifier)).terms):
             yield identifier, row
     if (bonus := pending_bonus(books, asset)) is not None:
         yield bonus.terms.id, require_action(books, bonus.terms.id)
@@ -459,7 +471,7 @@ def set_claim_days(books: Books, asset: bytes) -> None:
 def watch_ex_dates(books: Books, block: BlockContext, security: bytes) -> None:
     """Have resting bids cancelled at each coming ex-date of a security (``exchange/old_bids.py``)."""
     if block.has(Gate.PRICES_KEEP_THEIR_DATE) and not books.is_empty(Table.ORDER_BOOKS):
-        for _, action in ex_dated_actions(books, security):
+        for _, action in ex_dated_actions(books, block, security):
             if action.ex_ms > block.time_ms:
                 schedule(books, action.ex_ms, DueKind.CANCEL_OLD_BIDS, security + action.ex_ms.to_bytes(16, "big"))
 
@@ -468,6 +480,7 @@ def note_closed(books: Books, terms: AnnounceAction, ex_ms: int = 0) -> None:
     """Add a paid action to its asset's ``ClosedActions``.
 
     This keeps the action's dates, or the identifier of a redemption, for trades that settle later and for unpaid debts.
+    ``ex_ms`` is 0 if the action outdates no prices.
     """
     key = ClosedActions.key(terms.asset)
     row = books.row(ClosedActions, key) or ClosedActions()
@@ -476,7 +489,7 @@ def note_closed(books: Books, terms: AnnounceAction, ex_ms: int = 0) -> None:
     elif terms.kind.has_ex_date:
         row = replace(row, made_before=max(row.made_before, terms.first_ex_day), ex_ms=max(row.ex_ms, ex_ms))
     else:
-        row = replace(row, due_before=max(row.due_before, terms.record_day + 1))
+        row = replace(row, due_before=max(row.due_before, terms.record_day + 1), ex_ms=max(row.ex_ms, ex_ms))
     books.put(ClosedActions, key, row)
 
 

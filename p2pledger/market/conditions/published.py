@@ -9,7 +9,8 @@ to the record date of a reorganisation, new ones afterwards. A price is never ap
     an ex price, for old units     is multiplied by the ratio of the bonus issue (``bonus_issues.py``)
 
 A *fixing* turns values into an amount for good. It reads them as they stood when it was due, so neither a delay of its
-task nor a later correction changes it (``Published.fix``). ``quotes.py`` deals with currencies.
+task nor a later correction changes it (``Published.fix``). On a day without prices it takes those of the last business
+day (``PricingDays``). ``quotes.py`` deals with currencies.
 """
 
 from __future__ import annotations
@@ -49,6 +50,8 @@ _MAX_SKIPPED_DAYS: Final = 32
 """The most days of one series that a fixing skips because they were published after its time."""
 _MAX_ATTEMPTS: Final = 8
 """The most past attempts that a fixing repeats. After these it reads the current values."""
+MAX_CLOSED_DAYS: Final = 14
+"""The longest run of closed days over which a fixing reaches back to the last business day."""
 T = TypeVar("T")
 
 
@@ -103,6 +106,22 @@ class CutOff:
             last = row.superseded[-1]
             row = replace(row, value=last.value, published_ms=last.published_ms, superseded=row.superseded[:-1])
         return row
+
+
+@dataclass(frozen=True, slots=True)
+class PricingDays:
+    """The days for which a fixing expects a value.
+
+    If they are only assumed, the publisher may still have a value for a closed day. It shows that it has none by
+    publishing a later day.
+    """
+
+    is_open: Callable[[int], bool]
+    is_assumed: bool = False
+
+    def days_since_open(self, day: int) -> int:
+        """Return the distance from the last business day up to a day; 0 if that is too long ago."""
+        return next((age for age in range(MAX_CLOSED_DAYS + 1) if self.is_open(day - age)), 0)
 
 
 def published_key(publisher: bytes, name: str, day: int) -> bytes:
@@ -164,6 +183,8 @@ class Published(Observed):
     until_ms: int = U64_MAX
     """The time in ms from which reorganisations are ignored when prices are adjusted."""
     cut_off: CutOff | None = None
+    pricing_days: PricingDays | None = None
+    """With these, the value of the last business day is recent on a closed day, whatever ``greatest_age`` says."""
 
     def fix(self, compute: Callable[[Published], T], due_ms: int, now_ms: int, retry_ms: Callable[[int], int]) -> T:
         """Return the result that ``compute`` would have given to a punctual task, first due at ``due_ms``.
@@ -296,9 +317,10 @@ class Published(Observed):
     def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
         """Return one publisher's newest row up to a day and before the cut-off; None if none is recent."""
         series, last_day = series_of(publisher, name), day
+        max_age = max(self.greatest_age, self._days_without_values(publisher, name, day))
         for _ in range(_MAX_SKIPPED_DAYS + 1):
             row = newest_value(self._books, series, last_day)
-            if row is None or row.day + self.greatest_age < day:
+            if row is None or row.day + max_age < day:
                 break
             if self.cut_off is None:
                 return row
@@ -307,6 +329,18 @@ class Published(Observed):
                 return visible
             last_day = row.day - 1
         return None
+
+    def _days_without_values(self, publisher: bytes, name: str, day: int) -> int:
+        """Return the number of consecutive days up to ``day`` for which no value is due."""
+        if self.pricing_days is None or not (closed_days := self.pricing_days.days_since_open(day)):
+            return 0
+        if not self.pricing_days.is_assumed:
+            return closed_days
+        for later_day in range(day + 1, min(day + MAX_CLOSED_DAYS, _LAST_DAY) + 1):  # A trail can prove single reads.
+            row = self._books.row(PublishedValue, published_key(publisher, name, later_day))
+            if row is not None and (self.cut_off is None or self.cut_off.apply(row) is not None):
+                return closed_days
+        return 0
 
 
 def not_observed(code: str, day: int, term: str) -> InvalidInput:

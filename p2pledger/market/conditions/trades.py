@@ -173,8 +173,8 @@ def ex_actions(books: Books, block: BlockContext, asset: bytes) -> Iterator[tupl
 
 
 def _gone_ex(books: Books, block: BlockContext, asset: bytes, priced_ms: int) -> Iterator[tuple[bytes, ActionRow]]:
-    """Yield (identifier, row) for each open dividend of an asset whose ex-date has begun since a price was set."""
-    for identifier, row in ex_dated_actions(books, asset):
+    """Yield (identifier, row) for each open dividend or coupon of an asset that has gone ex since a price was set."""
+    for identifier, row in ex_dated_actions(books, block, asset):
         if priced_ms < row.ex_ms <= block.time_ms:
             yield identifier, row
 
@@ -198,7 +198,7 @@ def is_old_price(books: Books, block: BlockContext, asset: bytes, priced_ms: int
 def require_current_price(books: Books, block: BlockContext, asset: bytes, priced_ms: int) -> None:
     """Refuse with ``late`` if the asset has gone ex since its buyer set the price. ``priced_ms`` is 0 if unknown.
 
-    That price includes the dividend, which a seller who agrees only now expects to keep.
+    That price includes the dividend or coupon, which a seller who agrees only now expects to keep.
     """
     if is_old_price(books, block, asset, priced_ms):
         raise _old_price(asset)

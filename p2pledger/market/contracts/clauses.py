@@ -83,20 +83,23 @@ class _Clause(NamedTuple):
     items: list[Said]
 
 
-def render_text(agreement: Agreement, document_hash: bytes = b"") -> str:
-    """Return the text to sign. ``document_hash`` is the SHA-256 of the parties' own document."""
+def render_text(agreement: Agreement, document_hash: bytes = b"", wording: int = WORDING) -> str:
+    """Return the text to sign. ``document_hash`` is the SHA-256 of the parties' own document.
+
+    An earlier ``wording`` gives the text as it was signed then.
+    """
     terms = Terms.decode(agreement.contract.terms)
     clauses = [
         _Clause(TITLES["parties"], [*_name_parties(agreement), _assign_roles(terms)]),
         *_state_terms(terms),
         _Clause(TITLES["execution"], [_say(each) for each in ("payments", "rounding", "actions", "ending")]),
-        _Clause(TITLES["prices"], list(_state_publishers(agreement))),
+        _Clause(TITLES["prices"], list(_state_publishers(agreement, wording))),
         _Clause(TITLES["default"], list(_state_default(terms, agreement.margin))),
         _Clause(TITLES["margin"], list(_state_margin(agreement))),
         _Clause(TITLES["whole"], list(_state_documents(agreement, document_hash))),
     ]
     head = f"p2pledger contract text\nTerms: {agreement.terms_hash.hex()}\nDocument: {document_hash.hex() or 'none'}"
-    return f"{head}\nWording: {WORDING}\n\n{_number(clauses)}"
+    return f"{head}\nWording: {wording}\n\n{_number(clauses)}"
 
 
 def render_terms(terms: Terms) -> str:
@@ -257,10 +260,12 @@ def _name_parties(agreement: Agreement) -> Iterator[Said]:
     yield _say("other", account=_name_account(agreement, agreement.contract.other))
 
 
-def _state_publishers(agreement: Agreement) -> Iterator[Said]:
+def _state_publishers(agreement: Agreement, wording: int) -> Iterator[Said]:
     if publishers := agreement.contract.publishers:
         yield _say("publishers", accounts=", ".join(_name_account(agreement, each) for each in publishers))
         yield _say("age", days=str(agreement.contract.greatest_age))
+        if wording >= 2:
+            yield _say("fixing")
     else:
         yield _say("no_publishers")
 

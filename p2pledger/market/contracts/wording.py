@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger.market.contracts.words import Said
 
-WORDING: Final = 1
+WORDING: Final = 2
 """The version of the wording, which each text states."""
 
 
@@ -299,6 +299,13 @@ a valid one, and neither party is at fault. Nothing waits for the price of colla
 Default and Margin.
 | 数值自其日期起{days}天内有效。支付、估值或终止结算所需的数值没有有效值的，暂缓进行，双方均无过错。
 担保品或未能完成的交换缺少价格的，不予暂缓，适用违约条款和保证金条款。
+
+fixing | If this contract is made under rules version 10 or later, that period does not apply to a payment, an exercise
+or a reset. These wait for the value of their own day. If the Calendar closes that day, the value of the last business
+day before it counts, for up to 14 days. Without a Calendar, Friday's value counts for a Saturday or Sunday once the
+publisher has passed over that day.
+| 本合同依第10版或更高版本的规则订立的，上述期限不适用于支付、行权或重置，这些事项须等待其当日的数值。
+该日依日历为非营业日的，以此前14天内最后一个营业日的数值为准。未约定日历的，发布方跳过某一周六或周日后，该日以周五的数值为准。
 
 no_publishers | No publisher of prices and rates is named. | 未指定价格和利率的发布方。
 

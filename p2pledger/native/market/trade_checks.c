@@ -107,7 +107,13 @@ int p2l_is_ex_dividend(const struct p2l_dealings *dealings, const uint8_t *name)
     return asset->is_ex_dividend > 0;
 }
 
-static uint64_t find_last_ex_ms(const struct p2l_state *state, const uint8_t *asset, uint64_t time_ms)
+static int outdates_prices(const struct action *action, int counts_coupons)
+{
+    return action->kind == ACTION_DIVIDEND || action->kind == ACTION_RIGHTS ||
+           (counts_coupons && (action->kind == ACTION_INTEREST || action->kind == ACTION_AMORTISATION));
+}
+
+static uint64_t find_last_ex_ms(const struct p2l_state *state, const uint8_t *asset, uint64_t time_ms, int counts_coupons)
 {
     enum { AT_EX_MS = 4 };
     uint8_t key[ACTION_KEY] = {ACTIONS_CLOSED};
@@ -125,7 +131,7 @@ static uint64_t find_last_ex_ms(const struct p2l_state *state, const uint8_t *as
             return UINT64_MAX;
     }
     for (const struct action *each = actions; each < actions + count; each++)
-        if ((each->kind == ACTION_DIVIDEND || each->kind == ACTION_RIGHTS) && last_ms < each->ex_ms && each->ex_ms <= time_ms)
+        if (outdates_prices(each, counts_coupons) && last_ms < each->ex_ms && each->ex_ms <= time_ms)
             last_ms = each->ex_ms;
     bonus_ms = find_bonus_ex_ms(state, asset, time_ms);
     return bonus_ms > last_ms ? bonus_ms : last_ms;
@@ -137,8 +143,10 @@ int p2l_is_old_price(const struct p2l_dealings *dealings, const uint8_t *name, u
     if (dealings->rules_version < GATE_PRICES_KEEP_THEIR_DATE || priced_ms == 0 || priced_ms >= dealings->time_ms)
         return 0;
     asset = p2l_asset_find(dealings->assets, dealings->journal.state, name);
-    if ((asset->flags & ASSET_CLAIMS) && asset->last_ex_ms == 0)
-        asset->last_ex_ms = find_last_ex_ms(dealings->journal.state, name, dealings->time_ms);
+    if ((asset->flags & ASSET_CLAIMS) && asset->last_ex_ms == 0) {
+        const int counts_coupons = dealings->rules_version >= GATE_COUPONS_OUTDATE_PRICES && asset->kind == KIND_SECURITY;
+        asset->last_ex_ms = find_last_ex_ms(dealings->journal.state, name, dealings->time_ms, counts_coupons);
+    }
     return priced_ms < asset->last_ex_ms;
 }
 

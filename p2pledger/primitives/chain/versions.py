@@ -223,6 +223,11 @@ class Gate(Enum):
 
     CLOSED_WITHOUT_REGISTERS = 10, "A genesis without registers can set `starts_closed`."
 
+    FIXINGS_WAIT_FOR_THEIR_DAY = 10, "A new contract's fixing takes no value from before its last business day."
+    PROGRAMS_READ_CORRECTIONS = 10, "A new program's `price` and `final_price` follow corrections."
+    COUPONS_OUTDATE_PRICES = 10, "A bid from before the end of a coupon's record date does not execute afterwards."
+    ESCROWS_CHECK_BENEFICIARY = 10, "An escrow opens only if its beneficiary may receive the units."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

@@ -32,6 +32,7 @@ LEDGER_FUNCTIONS: Final[Mapping[str, Gate | None]] = {
     )),
     "final_price(address,string,uint256,uint256)": Gate.FINAL_PRICES,
     "fixing(address,string,uint256,uint256,uint256)": Gate.FIXINGS_KEEP_THEIR_TIME,
+    "first_price(address,string,uint256,uint256)": Gate.PROGRAMS_READ_CORRECTIONS,
 }  # fmt: skip
 """The signatures of the system functions that programs can call, each with the gate that added it, or None."""
 

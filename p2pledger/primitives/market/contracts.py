@@ -56,7 +56,9 @@ class AgreeContract(Operation):
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """The sources of prices and rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """The number of days after its date for which a published value stays valid."""
+    """The number of days after its date for which a published value stays valid for margin and close-outs. Before rules
+    version 10, fixings use it too.
+    """
     text_hash: Annotated[Digest, OPTIONAL, since(9)] = b""
     """The SHA-256 of the contract's legal text (see 'p2pledger docs legal-text')."""
 

@@ -197,4 +197,9 @@ def test_a_rewording_needs_a_new_version():
         full = {name: next(other_values(name, None)) for name in APPLIED[filed.terms.contractType] & KINDS.keys()}
         for given in (filed.terms, Terms(**full | filed.terms.given)):
             texts += [render_text(agreement(given)), render_text(agreement(given, MARGIN, text_hash=A), B)]
-    assert sha256("".join(texts).encode()).hexdigest()[:16] == {1: "556be917a5b3d239"}[WORDING]
+    assert sha256("".join(texts).encode()).hexdigest()[:16] == {2: "bafb436e976dd5ad"}[WORDING]
+
+
+def test_a_text_of_wording_1_is_rendered_as_it_was_signed():
+    texts = [render_text(agreement(filed.terms, MARGIN), B, 1) for filed in EXAMPLES.values()]
+    assert sha256("".join(texts).encode()).hexdigest()[:16] == "947a2ae87e438a26"

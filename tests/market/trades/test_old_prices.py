@@ -1,27 +1,30 @@
 """Bob sets a price of 1.00, which includes a dividend of 0.15. Then the ex-date begins, and Alice agrees."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from p2pledger import core
 from p2pledger.market.features.exchange.old_bids import PAGE, BidSweep
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.board import RequestQuotes, SendQuote
+from p2pledger.primitives.market.board import AcceptQuote, RequestQuotes, SendQuote
 from p2pledger.primitives.market.drafts import ExecuteDraft, SignDraft
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import Side, TimeInForce
 from p2pledger.primitives.responses.board import Postings
+from p2pledger.primitives.text.prices import PRICE_SCALE
 from tests.market.features.approvals.requests import requesting
+from tests.market.features.corporate_actions import bonds
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce
-from tests.market.features.corporate_actions.servicing import announced, fund, market
+from tests.market.features.corporate_actions.servicing import announced, coupon, fund, market
 from tests.market.features.drafts.drafts import posting
 from tests.market.features.exchange import venue
 from tests.market.features.exchange.venue import ask, bid, listed
 from tests.market.features.restrictions import company
-from tests.market.market_world import BOND, CASH, SHARE, account, in_bulk
+from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account, in_bulk
 from tests.market.small_market import key
 from tests.market.trades.routes import ALICE, BOB
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, offer, salt
@@ -65,10 +68,14 @@ def prepare(world, route):
     return rest
 
 
-def purchase(route, day, versions=(8, 8)):
+def announce_coupon(world, kind=ActionKind.INTEREST):
+    fund(world, announced(world, kind=kind, record_day=EX, payment_day=EX + 2))
+
+
+def purchase(route, day, versions=(8, 8), announce_income=announce_dividend):
     """Return the units that Bob has bought, their cost less their dividend, and the first refusal."""
     world = listed(market(rules_version=versions[0]))
-    announce_dividend(world)
+    announce_income(world)
     transactions = prepare(world, route)
     world.rules_version = versions[1]
     world.pass_days(day - TODAY)
@@ -84,6 +91,60 @@ def purchase(route, day, versions=(8, 8)):
 def test_the_buyer_gets_the_dividend_or_no_trade(route, day):
     no_trade = 0, 0, "" if route == "bid" else "late"
     assert purchase(route, day) == ((100, 8_500, "") if day == TODAY or route in DATED else no_trade)
+
+
+@pytest.mark.quick_cases("recorded-bid", "recorded-offer", "record date-offer")
+@pytest.mark.parametrize("route", UNDATED)
+@pytest.mark.parametrize("day", [EX, EX + 1], ids=["record date", "recorded"])
+def test_the_buyer_gets_the_coupon_or_no_trade(route, day):
+    no_trade = 0, 0, "" if route == "bid" else "late"
+    assert purchase(route, day, (10, 10), announce_coupon) == ((100, 8_500, "") if day == EX else no_trade)
+
+
+@pytest.mark.quick_cases("bid")
+@pytest.mark.parametrize("route", ["bid", "offer"])
+def test_a_price_from_version_9_pays_for_a_lost_coupon_only_until_the_upgrade(route):
+    assert purchase(route, EX + 1, (9, 9), announce_coupon) == (100, 10_000, "")
+    for days in 1, 45:  # The coupon has closed by then.
+        assert purchase(route, EX + days, (9, 10), announce_coupon)[:2] == (0, 0)
+
+
+def test_an_instalment_outdates_a_price_like_a_coupon():
+    announce_instalment = partial(announce_coupon, kind=ActionKind.AMORTISATION)
+    assert purchase("offer", EX + 1, (10, 10), announce_instalment) == (0, 0, "late")
+
+
+def test_interest_on_money_outdates_no_price():
+    world = listed(market())
+    world.do(Issue(OTHER_CASH, account("icbc"), 100_000), "cmbc")
+    world.do(replace(coupon(asset=CASH, money=OTHER_CASH, per=1_000, amount=1), by=account("icbc")), "icbc")
+    sale = venue.enter(world, ask("alice", 1, 200, **GTC))
+    world.pass_days(2)
+    assert in_bulk(world, [bid("bob", 1, 200)], "bob") == core.compiled
+    assert venue.outcome_of(world, sale) == ("filled", 1, 200)
+
+
+def test_the_record_date_of_a_serviced_bond_clears_the_bids_and_later_ones_fill_in_bulk():
+    world = listed(market())
+    world.do(bonds.bond(), "issuer", "csdc")
+    old = venue.enter(world, ask("alice", 1, 200, **GTC), bid("bob", 1, 100, **GTC))
+    record_day = TODAY + 184  # The day before the first coupon.
+    bonds.live(world, record_day)
+    assert venue.depth(world) == ([(100, 1)], [(200, 1)])
+    bonds.live(world, record_day + 1)
+    assert (venue.depth(world), venue.outcome_of(world, old)) == (([], [(200, 1)]), ("cancelled", 0, 0, "late"))
+    world.pass_days(3)
+    assert in_bulk(world, [bid("bob", 1, 200)], "bob") == core.compiled
+
+
+def test_a_quote_to_buy_does_not_outlast_a_coupon():
+    announce_coupon(world := market())
+    terms = {"security": BOND, "money": CASH, "quantity": 100, "expires_ms": at(EX + 9)}
+    request = RequestQuotes(by=ALICE, salt=salt(), side=Side.SELL, **terms)
+    quote = SendQuote(by=BOB, salt=salt(), answers=request.id, side=Side.BUY, price=PRICE_SCALE, **terms)
+    world.do([request, quote], "alice", "bob")
+    world.pass_days(2)
+    world.refuse("late", AcceptQuote(by=ALICE, quote=quote.id, security=BOND, quantity=100), "alice")
 
 
 @pytest.mark.slow

@@ -197,14 +197,22 @@ def schedule() -> DynArray[uint256, MAX_DATES]:
 @internal
 @view
 def _price(time: uint256) -> (uint256, uint256):
-    """Return the latest price up to a day, for today's units, and its day. The day is 0 if there is none.
+    """Return the latest price up to a day as first published, for today's units, and its day, or 0 if there is none.
 
     After a merger or a spin-off, the prices and the units are those up to its record date.
     """
     price: int256 = 0
     day: uint256 = 0
     record_date: uint256 = self.record_date
-    if record_date == 0:
+    selector: Bytes[4] = method_id("first_price(address,string,uint256,uint256)")
+    data: Bytes[228] = concat(selector, abi_encode(publisher, underlying, time, record_date))
+    is_answered: bool = False
+    answer: Bytes[64] = b""
+    is_answered, answer = raw_call(LEDGER, data, max_outsize=64, is_static_call=True, revert_on_failure=False)
+    assert len(answer) > 0, "out of gas"
+    if is_answered:
+        price, day = abi_decode(answer, (int256, uint256))
+    elif record_date == 0:  # Before rules version 10, these two functions ignore corrections.
         price, day = staticcall Ledger(LEDGER).price(publisher, underlying, time)
     else:
         price, day, record_date = self._final_price(time, record_date)

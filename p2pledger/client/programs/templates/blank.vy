@@ -13,7 +13,7 @@ interface Ledger:
     def encumbered(asset: bytes16) -> uint256: view
     def allowance(asset: bytes16) -> uint256: view
     def decimals(asset: bytes16) -> uint8: view
-    def price(publisher: address, name: String[64], time: uint256) -> (int256, uint256): view
+    def fixing(publisher: address, name: String[64], time: uint256, as_of: uint256, since: uint256) -> (int256, uint256): view
     def outturn(asset: bytes16, amount: uint256, since: uint256, into: bytes16) -> uint256: view
     def wake_at(time: uint256): nonpayable
     def outage() -> uint256: view

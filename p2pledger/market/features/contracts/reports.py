@@ -56,6 +56,9 @@ def _contract_tasks(read: Reading, identifier: bytes, row: ContractRow, accounts
     operation, needed, what = next_step(read, row)
     for account in needed & accounts:
         yield TaskLine(operation, identifier, account, row.next_ms, what)
+    if operation == "publish_value" and needed:
+        for account in sorted(accounts & {row.terms.by, row.terms.other} - needed):
+            yield TaskLine("wait", identifier, account, row.next_ms, what)
 
 
 def _margin_tasks(read: Reading, identifier: bytes, margin: MarginRow, accounts: set[bytes]) -> Iterator[TaskLine]:

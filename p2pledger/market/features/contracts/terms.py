@@ -13,7 +13,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.market.conditions.needed import Need, needed
-from p2pledger.market.conditions.published import ASSET_NAME, Published
+from p2pledger.market.conditions.published import ASSET_NAME, PricingDays, Published
 from p2pledger.market.conditions.quotes import ConvertedPrices
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.contracts.applicability import idle_terms
@@ -31,6 +31,7 @@ from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
@@ -218,15 +219,35 @@ def recorded_time(block: BlockContext, agreed: AgreeContract | ServiceBond) -> i
     return block.time_ms if agreed.publishers and block.has(Gate.FIXINGS_KEEP_THEIR_TIME) else 0
 
 
+def fixing_source(contract: Contract, *, keeps_age: bool = False) -> Published:
+    """Return the published values that a contract's events may use: those of their own day.
+
+    A contract's greatest age serves its margin and close-outs. A bond has neither, so it ``keeps_age`` for its events.
+    """
+    published = contract.observed
+    assert isinstance(published, Published), "the contract is on the ledger"
+    if published.books is None or not contract.has(Gate.FIXINGS_WAIT_FOR_THEIR_DAY):
+        return published
+    calendar = calendar_of(published.books, contract.terms)
+    is_open = CALENDARS["MF"] if calendar is NO_CALENDAR else calendar.is_business_day
+    days = PricingDays(is_open, is_assumed=contract.terms.calendar == "NC")
+    return replace(published, greatest_age=published.greatest_age if keeps_age else 0, pricing_days=days)
+
+
 def fix_next(
-    block: BlockContext, contract: Contract, state: State, signed_ms: int, step: Callable[[Contract, State], T]
+    block: BlockContext,
+    contract: Contract,
+    state: State,
+    signed_ms: int,
+    step: Callable[[Contract, State], T],
+    *,
+    keeps_age: bool = False,
 ) -> T:
     """Apply ``step`` with the values as published when the next event was due, or at its first hourly retry with all.
 
     An event that was already past when a transaction brought it about is due just after that time, ``signed_ms``.
     """
-    published = contract.observed
-    assert isinstance(published, Published), "the contract is on the ledger"
+    published = fixing_source(contract, keeps_age=keeps_age)
     if published.books is None or not published.publishers or not block.has(Gate.FIXINGS_KEEP_THEIR_TIME):
         return step(contract, state)
     due_ms = max(next_ms(published.books, contract, state) or 0, signed_ms + 1)

@@ -18,7 +18,7 @@ from p2pledger.market.features.contracts.rows import (
     MarginRow,
     pledges_of,
 )
-from p2pledger.market.features.contracts.terms import calendar_of, end_of
+from p2pledger.market.features.contracts.terms import calendar_of, end_of, fixing_source
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields, encode
@@ -199,7 +199,8 @@ def next_step(read: Reading, row: ContractRow) -> tuple[str, set[bytes], str]:
         late = {each.account for each in row.clocks if not each.is_stopped}
         return operation, late or {each.payer for each in row.owed}, f"{owed}; {again}{_deadlines(read, row)}"
     try:
-        row.contract(read.books, read.block).step(State.decode(row.state))
+        contract = row.contract(read.books, read.block)
+        contract.observing(fixing_source(contract)).step(State.decode(row.state))
     except UnnamedValue as error:
         text = f"{error.what} from the terms, so no payment can be calculated; both sides have to end the contract"
         return "end_contract", {row.terms.by, row.terms.other}, text

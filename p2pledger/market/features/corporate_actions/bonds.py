@@ -36,6 +36,7 @@ from p2pledger.market.conditions.corporate_actions import (
     RecordDay,
     open_actions_of,
     require_action,
+    watch_ex_dates,
 )
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.contracts.checks import effective_terms
@@ -289,13 +290,17 @@ def _go_on(books: Books, block: BlockContext, row: BondRow, contract: Contract) 
     ):
         # The bond is called. It waits, since the call can still be withdrawn.
         from_ms = max(from_ms, calendar.next_settlement_ms(0, block.time_ms + 1))
-    if from_ms <= block.time_ms and (done := fix_next(block, contract, state, row.signed_ms, next_event)):
+    if from_ms <= block.time_ms and (
+        done := fix_next(block, contract, state, row.signed_ms, next_event, keeps_age=True)
+    ):
         event, state, is_payment = done
         row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
         if is_payment:
             action = action_for(books, block, row, calendar, event)
             if books.row(ActionRow, ActionRow.key(action.terms.id)) is None:
                 servicing.announce(books, action)
+                if block.has(Gate.COUPONS_OUTDATE_PRICES):
+                    watch_ex_dates(books, block, row.terms.asset)
             row = replace(row, announced=row.announced + 1)
     _wake(books, block, row, max(from_ms, block.time_ms))
 

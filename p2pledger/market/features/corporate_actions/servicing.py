@@ -42,6 +42,7 @@ from p2pledger.market.conditions.corporate_actions import (
     Resumed,
     note_closed,
     open_actions_of,
+    outdates_prices,
     payable,
     put_action,
     recordings_of,
@@ -550,7 +551,8 @@ def _forget_holders(books: Books, block: BlockContext, identifier: bytes, row: A
         schedule(books, block.time_ms, DueKind.PAY_HOLDERS, identifier)
     else:
         if block.has(Gate.CLAIMS_NEVER_LAPSE):
-            note_closed(books, row.terms, row.ex_ms if block.has(Gate.PRICES_KEEP_THEIR_DATE) else 0)
+            is_dated = block.has(Gate.PRICES_KEEP_THEIR_DATE) and outdates_prices(books, block, row.terms)
+            note_closed(books, row.terms, row.ex_ms if is_dated else 0)
         _close(books, identifier, row.terms.asset)
     return cost_of(block, count, READING_COST)
 

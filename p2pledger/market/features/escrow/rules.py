@@ -6,7 +6,8 @@ the ledger returns them (*expired*).
 
 An escrow names any of these conditions, and all named must hold: a threshold of named accounts sign the fulfilment; a
 block time or height is reached; a SHA-256 preimage is revealed (as in cross-ledger contracts). Anyone may submit the
-proof, since the units always go to the beneficiary. Its eligibility to hold the asset is validated then.
+proof, since the units always go to the beneficiary. Its eligibility to hold the asset is validated then, and also at
+the opening, so that nobody gives away a secret for units that could never be delivered.
 
 Until then title, income and votes are the owner's (``buckets.FACTS``). A regulatory order may pass title to all or some
 of the units while the escrow continues (``pass_on``): its *parts* record the owners, to whom the units would return. An
@@ -47,7 +48,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop, stopped_ms
-from p2pledger.market.move import move
+from p2pledger.market.move import ask_guards, move
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -173,7 +174,7 @@ class OpenEscrowRule:
     signed by   account
     needs       an unused salt; another account as the beneficiary; at least one condition; a threshold that the
                 signers, if any, can reach; a future expiry that is not before the earliest fulfilment; enough free
-                units
+                units; from rules version 10 on, a beneficiary that may receive them now
     changes     the amount moves from free to escrowed; a new escrow, with its expiry scheduled
     refuses     not_permitted, zero_amount, unknown_account, same_account, unknown_asset, bad_escrow, identifier_used,
                 pool_account, insufficient_free, the guards
@@ -199,6 +200,8 @@ class OpenEscrowRule:
         require_not_retired(books, identifier)
         spot = Spot(Bucket.ESCROWED, identifier)
         move(books, block, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
+        if block.has(Gate.ESCROWS_CHECK_BENEFICIARY):
+            _require_receivable(books, block, operation)
         row = EscrowRow(
             account,
             asset,
@@ -216,6 +219,14 @@ class OpenEscrowRule:
         )
         books.put(EscrowRow, identifier, row)
         schedule(books, _due_ms(row), DueKind.ESCROW_EXPIRY, identifier)
+
+
+def _require_receivable(books: Books, block: BlockContext, operation: OpenEscrow) -> None:
+    """Refuse unless the beneficiary's side of the delivery would be allowed now. Nothing is reserved for it."""
+    asset, amount, beneficiary = operation.asset, operation.amount, operation.beneficiary
+    _require_permissions(books, block, beneficiary, [(asset, amount)])
+    route = operation.account, Spot(Bucket.ESCROWED, operation.id), beneficiary, FREE_SPOT
+    ask_guards(books, block, Movement(asset, *route, amount, Cause.OWNER, FulfilEscrow.code), beneficiary)
 
 
 def _require_sound(operation: OpenEscrow, block: BlockContext) -> None:

@@ -103,7 +103,7 @@ class _Metered(Published):
 
 @dataclass(frozen=True, slots=True)
 class _Uncorrected(Published):
-    """Values as first published. Deployed programs take any change in a price that they have read for a split."""
+    """Values as first published, so that only a reorganisation changes one."""
 
     def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
         found = Published.fresh(self, publisher, name, day)
@@ -299,7 +299,14 @@ class Host:
         return _word(require_asset(self.books, _asset(call, 0)).decimals)
 
     def price(self, call: _Call) -> bytes:
-        return self._price(self._account(call, 0), _text(call, 1), self._day(call, 2))
+        return self._price(self._source_of(call), self._account(call, 0), _text(call, 1), self._day(call, 2))
+
+    def first_price(self, call: _Call) -> bytes:
+        """Return a value as first published, and its day. A change in the result is the ratio of a split."""
+        publisher, name, day, until_ms = self._account(call, 0), _text(call, 1), self._day(call, 2), U64_MAX
+        if (since_day := self._day(call, 3)) and (voiding := self._first_voiding(name, since_day)):
+            until_ms, day = voiding[0], min(day, voiding[1])
+        return self._price(_Uncorrected, publisher, name, day, until_ms)
 
     def final_price(self, call: _Call) -> bytes:
         """Return the last published price before the first merger or spin-off since a day, and that event's record
@@ -311,13 +318,20 @@ class Host:
         if (voiding := self._first_voiding(name, self._day(call, 3))) is None:
             return ZERO * 3
         record_ms, record_day = voiding
-        return self._price(publisher, name, min(day, record_day), record_ms) + _word(record_day * DAY_MS // 1_000)
+        price = self._price(self._source_of(call), publisher, name, min(day, record_day), record_ms)
+        return price + _word(record_day * DAY_MS // 1_000)
+
+    def _source_of(self, call: _Call) -> type[Published]:
+        """Return the values that the caller reads. An older program may take any change in a price for a split."""
+        row = program_of(self.books, self.programs[call.sender])
+        assert row is not None, "only programs call the ledger"
+        return Published if Gate.PROGRAMS_READ_CORRECTIONS.applies(row.rules_version) else _Uncorrected
 
     def _day(self, call: _Call, index: int) -> int:
         return min(_number(call, index, MAX_TIME) * 1_000, self._block.time_ms) // DAY_MS
 
-    def _price(self, publisher: bytes, name: str, day: int, until_ms: int = U64_MAX) -> bytes:
-        prices = _Uncorrected(books=self.books, publishers=(publisher,), greatest_age=day, until_ms=until_ms)
+    def _price(self, source: type[Published], publisher: bytes, name: str, day: int, until_ms: int = U64_MAX) -> bytes:
+        prices = source(books=self.books, publishers=(publisher,), greatest_age=day, until_ms=until_ms)
         if (found := prices.newest(name, day)) is not None:
             self._charge_restating(found)
         return _series_value(prices, found, day)
@@ -442,6 +456,9 @@ SYSTEM_FUNCTIONS: Final = {
     "final_price(address,string,uint256,uint256)": _Function(Host.final_price, 4, PRICE_GAS, False, Gate.FINAL_PRICES),
     "fixing(address,string,uint256,uint256,uint256)": _Function(
         Host.fixing, 5, 3 * PRICE_GAS, False, Gate.FIXINGS_KEEP_THEIR_TIME
+    ),
+    "first_price(address,string,uint256,uint256)": _Function(
+        Host.first_price, 4, PRICE_GAS, False, Gate.PROGRAMS_READ_CORRECTIONS
     ),
     "outturn(bytes16,uint256,uint256,bytes16)": _Function(Host.outturn, 4, PRICE_GAS, False),
     "wake_at(uint256)": _Function(Host.wake_at, 1, SCHEDULE_GAS, True),

@@ -14,7 +14,7 @@ from typing import Any, Final, cast
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.bonus_issues import PendingBonus
-from p2pledger.market.conditions.published import Published, PublishedValue
+from p2pledger.market.conditions.published import MAX_CLOSED_DAYS, Published, PublishedValue
 from p2pledger.market.conditions.reorganisations import Involved, Reorganised, chained_history
 from p2pledger.market.contracts.decimals import number_text
 from p2pledger.market.contracts.moments import moment_text
@@ -114,9 +114,12 @@ def executions_of(identifier: bytes, header: Header, before: Readable, after: Bo
         return ()
     block = BlockContext(header.height, header.time_ms, cast(Any, None), header.protocol_version)  # Only for its gates.
     found, end = [], State.decode(last.state).time
+    max_age_days = row.terms.greatest_age
+    if Gate.FIXINGS_WAIT_FOR_THEIR_DAY.applies(row.rules_version):
+        max_age_days = MAX_CLOSED_DAYS
     with suppress(InvalidInput, Refused):
         while row.state != last.state and (state := State.decode(row.state)).time <= end:
-            inputs = _DayByDay(before, row.terms.greatest_age, block.rules_version, has_basis=bool(row.basis_ms))
+            inputs = _DayByDay(before, max_age_days, block.rules_version, has_basis=bool(row.basis_ms))
             contract, opening = row.contract(Books(inputs), block), _state_text(state)
             if contract.due_after(state) is None:
                 break

@@ -3,7 +3,7 @@
 from typing import Any, TypeVar
 
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.features.contracts.execution import ContractRow
+from p2pledger.market.features.contracts.execution import ContractRow, ContractStatus
 from p2pledger.market.overview.views import view
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Transfer
@@ -61,7 +61,10 @@ def row_of(world: World, identifier: bytes) -> ContractRow:
 
 def run(world: World, identifier: bytes, until_ms: int = 2**62) -> ContractRow:
     """A block at each moment at which the ledger wants to look at it, up to a time, or to its end."""
+    attempts = 0
     while 0 < (row := row_of(world, identifier)).next_ms <= until_ms:
+        attempts = attempts + 1 if row.status is ContractStatus.UNTOLD else 0
+        assert attempts < 300 or until_ms < 2**62, "it waits for a value that nobody publishes"
         world.wait_until(max(row.next_ms, world.now_ms))
     return row
 

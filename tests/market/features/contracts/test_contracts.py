@@ -110,11 +110,11 @@ def test_a_swap_pays_differences_by_published_rates() -> None:
     september = (at(0) + row.next_ms) // DAY_MS
     told = {"name": "SHIBOR", "value": "0.05"}
     world.do(PublishValue(account("carol"), day=september, **told), "carol")
-    world.do(PublishValue(account("regulator"), day=september - 3, **told), "regulator")
+    world.do(PublishValue(account("regulator"), day=september - 1, **told), "regulator")
     assert run(world, identifier, world.now_ms + 7_200_000).status is ContractStatus.UNTOLD, (
         "a stranger, and an old one"
     )
-    world.do(PublishValue(account("regulator"), day=september - 2, **told), "regulator")
+    world.do(PublishValue(account("regulator"), day=september, **told), "regulator")
     assert run(world, identifier, world.now_ms + 7_200_000).status is ContractStatus.RUNNING
     assert changes(world, before) == {("alice", "cash"): 5_000, ("bob", "cash"): -5_000}
     run(world, identifier)
@@ -222,7 +222,8 @@ def test_who_defaults_on_a_loan_that_is_paid_in_other_money_owes_it_in_that() ->
     world = founded()
     terms = loan(currency="USD", settlementCurrency=MONEY)
     identifier = begun(world, agreed(publishers=("auditor",), age=1_000, **terms))
-    publish(world, TODAY, "0.5", name=f"USD/{MONEY}")
+    for day in TODAY + 1, TODAY + 185:
+        publish(world, day, "0.5", name=f"USD/{MONEY}")
     run(world, identifier, at(TODAY + 1, 1))
     pledge(world, identifier, "bob", BOND, 500)
     emptied(world, "bob")

@@ -159,7 +159,7 @@ def with_option(**terms):
 @pytest.mark.parametrize(
     "sent",
     [
-        pytest.param({(9, 0): value("51", 0), (15, 0): value("60")}, id="the day's price comes late"),
+        pytest.param({(9, 0): value("60", 0), (15, 0): value("51")}, id="the day's price comes late"),
         pytest.param({(9, 0): value("51", by=SSE), (15, 0): value("60")}, id="the first publisher comes late"),
         pytest.param({(9, 0): value("51"), (14, 0): correction("60")}, id="the correction comes late"),
         pytest.param({(15, 10): value("510"), (15, 20): correction("51"), (16, 10): correction("60")}, id="a retry"),

@@ -25,6 +25,7 @@ from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.rule import Refused
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
     BookPhase,
@@ -391,15 +392,25 @@ class _Replay:
         return certain | own, possible | own
 
     def _is_priced_cum(self, books: Books, book: OrderBook, order: Order) -> bool:
-        """Return whether the order's price includes a dividend that a trade would no longer bring."""
+        """Return whether the order's price includes a dividend or coupon that a trade would no longer bring."""
         bought = book.terms.security if order.is_bid else book.terms.money
-        return self.block.rules_version >= 8 and any(
-            order.entered_ms < row.ex_ms <= self.now_ms
+        actions = [
+            row
             for _, row in books.rows(ActionRow)
-            if row.terms.asset == bought
-            if row.terms.kind.has_ex_date or (row.terms.ex_day and row.status < ActionStatus.PAID)
-            if row.status is not ActionStatus.WITHDRAWN and not row.is_for_vote
+            if row.terms.asset == bought and row.status is not ActionStatus.WITHDRAWN and not row.is_for_vote
+        ]
+        misses_coupon = order.is_bid and any(
+            order.entered_ms < row.record_ms <= self.now_ms
+            for row in actions
+            if row.terms.kind in (ActionKind.INTEREST, ActionKind.AMORTISATION)
         )
+        misses_dividend = any(
+            order.entered_ms < row.ex_ms <= self.now_ms
+            for row in actions
+            if row.terms.kind.has_ex_date or (row.terms.ex_day and row.status < ActionStatus.PAID)
+        )
+        version = self.block.rules_version
+        return (version >= 8 and misses_dividend) or (version >= 10 and misses_coupon)
 
     def _require_free_to_fill(self, book: OrderBook, order: Order, quantity: int, price: int) -> None:
         certain = self._obstacles(book, order, quantity, price)[0] | obstacles.of_book(self.block, book.terms)[0]

@@ -271,7 +271,9 @@ class Income:
                 takes = (each for each in block.operations if isinstance(each, TakeOffer) and each.cum_only)
                 if any(each.gets == action.row.terms.asset for each in takes):
                     yield "a taker that asked for units with their income got them without it"
-            elif action.holders is not None and action.row.terms.kind.has_ex_date:
+            elif action.holders is not None and (
+                action.row.terms.kind.has_ex_date or (block.rules_version >= 10 and action.row.terms.kind.pays_income)
+            ):
                 for each in filter(_is_sale, block.movements):
                     if each.asset == action.row.terms.asset and 0 < each.purpose.record.priced_ms < action.row.ex_ms:
                         action.claims.append((each.source, each.target, each.amount))
