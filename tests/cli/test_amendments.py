@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger import sync
+from p2pledger import InvalidInput, sync
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.drafts import Draft
 
@@ -41,9 +41,10 @@ def test_every_route_keeps_the_terms_that_it_does_not_name(cluster, p2pledger, t
     assert (late.code, "terms_differ" in late.data + late.talk) == (1, True)
     assert run("--countries", "").code == 0
     assert ledger.all_of(both, once="both").is_repeat
-    outcomes = ledger.each_of([("set_holder_rules", RULES | {"most_holders": count}) for count in (400, 500)])
-    assert sorted(each.reason.title for each in outcomes) == ["ok", "terms_differ"]
-    assert present() == (("kyc",), (), 400 if outcomes[0].ok else 500, 5)
+    with pytest.raises(InvalidInput, match="items 1 and 2 amend the same record"):
+        ledger.each_of([("set_holder_rules", RULES | {"most_holders": count}) for count in (400, 500)])
+    assert ledger.each_of([("set_holder_rules", RULES | {"most_holders": 400})])[0].ok
+    assert present() == (("kyc",), (), 400, 5)
     ledger.market.set_holder_rules(**RULES, required=[], most_holders=0, most_share_ppm=0).check()
 
 

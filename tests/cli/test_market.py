@@ -12,6 +12,7 @@ from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason
+from p2pledger.primitives.schema.amendments import stated_fields
 from p2pledger.primitives.schema.forms import operation_name
 from tests.cli.commands import Command
 
@@ -24,7 +25,7 @@ def test_every_operation_is_a_command_that_explains_its_fields(p2pledger: Comman
         kind, name = OPERATIONS[code], names[code]
         explained = p2pledger("market", name, "--help")
         assert explained.code == 0, explained.talk
-        for item in kind.form:
+        for item in stated_fields(kind):
             assert f"--{item.name.replace('_', '-')} " in explained.data
     # An example has to be one: names of assets are not written small.
     assert "An asset such as DE0005140008@CSDC or CNY@ICBC." in " ".join(
@@ -37,8 +38,8 @@ def test_every_operation_is_a_command_that_explains_its_fields(p2pledger: Comman
     [
         ("netting join", "--terms NUMBER The version of the market's terms that the member accepts. At least 1."),
         ("netting join", "--by, --account PARTY The member's account. [required]"),
-        ("netting join", "cover of this value. Default: 0."),
-        ("market join-market", "A plain integer counts smallest units here"),
+        ("netting join", "cover of this value. Kept if omitted; at first: 0."),
+        ("market join-market", "Write its decimals, as in 5.00"),
         ("account escrow open", "--expires, --expires-ms TIME Required: the deadline"),
         ("account escrow open", "--signers PARTY,... Condition: the accounts of which --threshold must sign"),
         ("repo open", "--start-date, --start-day DATE The purchase date. Default: today."),

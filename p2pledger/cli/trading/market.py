@@ -230,9 +230,10 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         explained = _option_help(kind, item, whole_units=whole_units)
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
-        if is_term(kind, item):
-            explained = explained.replace("Default:", "At first:")
-            explained += "" if has_first_value(kind, item) else " Required at first."
+        if kind.amends:
+            explained = explained.replace("Default:", "Kept if omitted; at first:")
+        if is_term(kind, item) and not has_first_value(kind, item):
+            explained += " Required at first."
         metavar = SWITCH if isinstance(item, Switch) else placeholder(item)
         option = typer.Option(*option_names(operation, item), metavar=metavar, help=explained, show_default=False)
         taken: Any = list[str] if item.name in lists else str

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 from p2pledger.primitives.responses.amendments import AMENDED_TERMS_VIEW, AmendedTerms
 from p2pledger.primitives.schema.amendments import (
@@ -69,6 +69,21 @@ async def build_amendment(
         present, can_guard = (), bool(omitted)
     amendment = parse_amendment(kind, fields if present else {**first_terms, **fields}, names, salt, present, now_ms)
     return with_guard(amendment, present) if can_guard else amendment
+
+
+def require_separate_records(transactions: Iterable[Sequence[Operation]], noun: str) -> None:
+    """Refuse independent transactions with different amendments of one record, since one would undo the other.
+
+    ``noun`` is the caller's word for such a transaction.
+    """
+    firsts: dict[object, tuple[int, Operation]] = {}
+    for number, operations in enumerate(transactions, start=1):
+        for operation in operations:
+            if operation.amends:
+                first, other = firsts.setdefault((type(operation), key_of(operation)), (number, operation))
+                if first != number and other != operation:
+                    what = f"{noun}s {first} and {number} amend the same record"
+                    raise InvalidInput(what, hint=f"Name all its changes in one {noun}", code="bad_arguments")
 
 
 async def fetch_terms(client: Client, kind: type[Any], key: Sequence[Any]) -> TermVersions:

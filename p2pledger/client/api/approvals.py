@@ -16,6 +16,7 @@ from hashlib import sha256
 from itertools import zip_longest
 from typing import Final, TypeVar
 
+from p2pledger.client.api.amendments import require_separate_records
 from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, operations_of, total_text
 from p2pledger.client.api.booking_warnings import require_no_unattributed
 from p2pledger.client.api.client import Client, Outcome, RequestFailed
@@ -442,6 +443,7 @@ class ApprovalCalls(LedgerBase):
         draft_ids = [step.id if isinstance(step, Draft) else b"" for step in steps]
         if failure is None:
             try:
+                require_separate_records(transactions, "step")
                 return await queue.prepare(
                     transactions, self._now_ms, deadline, note, once, digest, draft_ids=draft_ids
                 )

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import trio
 
+from p2pledger.client.api.amendments import require_separate_records
 from p2pledger.client.api.deliveries import NotFinalInTime, TransactionIntent, idempotency_conflict_error
 from p2pledger.client.api.fast_path import MAX_CALLS, Lookups, PlainCall, PreparedCall, is_eligible
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
@@ -103,6 +104,7 @@ class BulkCalls(LedgerBase):
         await prepare_part(numbers[:1])  # It fills the caches for the others.
         for start in numbers[1::MAX_CALLS]:
             await prepare_part(numbers[start : start + MAX_CALLS])
+        require_separate_records((prepared[at].operations for at in numbers), "item")
         return await self._execute_each(len(given), lambda part: [prepared[at] for at in part], _OF_ITEMS, timeout_s)
 
     @checks_arguments

@@ -89,7 +89,7 @@ def _require_some_term(kind: type[Any], fields: Mapping[str, PlainValue], kept: 
     senders = [field.name for field in schema_of(kind) if field.name in kind.amends.own and isinstance(field, Account)]
     if fields.keys() <= {*kind.amends.key, *senders}:
         defaults = defaults_of(kind)
-        if in_force := [name for name, value in kept.items() if value != defaults.get(name)]:
+        if in_force := [name for name, value in kept.items() if value != defaults.get(name, value)]:
             raise InvalidInput(
                 "the amendment names no term",
                 why=f"it would keep {', '.join(in_force)}",

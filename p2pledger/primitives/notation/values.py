@@ -579,7 +579,7 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
         case Amount():
             if asset in names.decimals:
                 return amount_text(value, names.decimals[asset])
-            return f"{value:,}{_UNITS_SUFFIX if asset or field.counted else ''}"
+            return f"{value:,}{_UNITS_SUFFIX if asset or (field.counted and value) else ''}"
         case TimeMs():
             return time_text(value)
         case Day():

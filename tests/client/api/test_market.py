@@ -7,6 +7,7 @@ import pytest
 
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
+from p2pledger.primitives.schema.amendments import stated_fields
 
 
 def test_every_operation_is_a_method_that_explains_its_fields() -> None:
@@ -15,7 +16,7 @@ def test_every_operation_is_a_method_that_explains_its_fields() -> None:
     assert set(dir(market)) == set(OPERATIONS_BY_NAME)
     for name, kind in OPERATIONS_BY_NAME.items():
         method = getattr(market, name)
-        fields = [field.name for field in kind.form] + ["zone"] * (name == "set_calendar")
+        fields = [field.name for field in stated_fields(kind)] + ["zone"] * (name == "set_calendar")
         fields += ["own_reference", "common_reference", "venue", "otc"] * (name == "affirm")
         assert [*signature(method).parameters] == [*fields, "once", "timeout_s"]
         told = getdoc(method) or ""

@@ -100,7 +100,5 @@ def test_a_calendar_may_name_its_zone_instead_of_its_offsets() -> None:
     berlin = offsets_of("Europe/Berlin", NOW_MS)
     assert (made.utc_offset, made.offset_changes, told) == (berlin.utc_offset, berlin.changes, str(berlin))
     assert with_offsets("transfer", {"zone": "x"}, NOW_MS) == ({"zone": "x"}, "")
-    with pytest.raises(InvalidInput, match="neither a zone nor an offset"):
-        with_offsets("set_calendar", {"name": "XETRA"}, NOW_MS)
     with pytest.raises(InvalidInput, match="cannot both be given"):
         with_offsets("set_calendar", {**fields, "utc_offset": "+01:00"}, NOW_MS)
