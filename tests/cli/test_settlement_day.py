@@ -45,7 +45,7 @@ def open_market(market):
     market.init("CSD", "--role", "depository", "--role", "bank", "--register", "CSD", "--index")
     for name in ("Alder", "Birch"):
         market.init(name, "--kind", "client", "--role", "broker")
-    market.found(["CSD", "Alder", "Birch"], "--set", "retention_days=2")
+    market.found(["CSD", "Alder", "Birch"], "--set", "accredited_issuers=0")
     market.start("CSD")
     for name in ("ann", "ben"):
         market.init(name, "--kind", "client")
