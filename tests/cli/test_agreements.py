@@ -80,7 +80,7 @@ def test_what_depends_on_a_rate_is_named(p2pledger: Command, place: Place, tmp_p
     assert (alone.code, "it names no publisher of SHIBOR" in alone.talk) == (1, True)
     identifier = p2pledger("contract", "agree", floating, "--publisher", "CSDC", "--json", *sides).values["contract"]
     without = p2pledger("portfolio", "broker-7", *place)
-    assert f"left out: {identifier}" in without.talk
+    assert (without.code, f"left out: {identifier}" in without.talk) == (1, True)
     assert "205.00" in p2pledger("portfolio", "broker-7", "--assume", "SHIBOR=0.025", *place).data
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import ExitCode, say
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -36,14 +36,17 @@ def with_ledgers(
     reader: str = "",
     *,
     needs_all: bool = True,
+    skipped: list[str] | None = None,
 ) -> _T:
-    """Run work with connections to the ledgers. Without ``needs_all``, unreachable ledgers are skipped."""
+    """Run work with connections to the ledgers. Without ``needs_all``, unreachable ones go into ``skipped``."""
     import trio
 
     from p2pledger.services.relay.linked import connect_linked
 
     def warn(name: str) -> None:
         say(f"warning: no node of {name} answers, so that ledger is left out")
+        if skipped is not None:
+            skipped.append(name)
 
     async def run() -> _T:
         paths = directories or [DEFAULT_LINKED]
@@ -51,6 +54,12 @@ def with_ledgers(
             return await work(linked)
 
     return trio.run(run)
+
+
+def require_none_skipped(skipped: Sequence[str]) -> None:
+    """Exit with a failure after a list that lacks the lines of these ledgers."""
+    if skipped:
+        raise SystemExit(ExitCode.UNREACHABLE)
 
 
 def chosen(on: str, candidates: Sequence[str]) -> str:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, with_ledgers
+from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, require_none_skipped, with_ledgers
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id, table
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
@@ -105,6 +105,7 @@ def earmark(
 
     All deliverers on one ledger sign together; with keys on several machines, use --draft.
     Give the directory of each of the trade's ledgers, so that their links can be checked.
+    With --wait, exit code 1 unless the trade settles.
 
     \b
     Example: p2pledger link earmark bond.terms --by broker-1
@@ -133,7 +134,8 @@ def earmark(
             return
         (await linked.earmark(terms, ledger, issue=issue, timeout_s=timeout)).check()
         say(f"earmarked on {ledger}")
-        _tell(await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms)), as_json)
+        found_status = await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms))
+        _tell(found_status, as_json, must_settle=wait)
 
     with upgrade_risks.accept_risk() if accept_risk else nullcontext():
         with_ledgers(directories, work)
@@ -212,9 +214,13 @@ def finish(
     directories: DirectoriesOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Finish a trade yourself, where no relayer runs: relay until it is settled or returned."""
+    """Finish a trade yourself, where no relayer runs: relay until it ends. Exit code 1 unless it settles."""
     named = _named(trade)
-    _tell(with_ledgers(directories, lambda linked: linked.finish(named, by=by, timeout_s=timeout)), as_json)
+    _tell(
+        with_ledgers(directories, lambda linked: linked.finish(named, by=by, timeout_s=timeout)),
+        as_json,
+        must_settle=True,
+    )
 
 
 @command
@@ -226,13 +232,13 @@ def status(
     reader: LookOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Show where a trade stands on each ledger, and what it waits for."""
+    """Show where a trade stands on each ledger, and what it waits for. With --wait, exit code 1 unless it settles."""
     named = _named(trade)
 
     async def work(linked: LinkedLedgers) -> TradeStatus:
         return await (linked.wait(named, timeout_s=timeout) if wait else linked.status(named))
 
-    _tell(with_ledgers(directories, work, reader, needs_all=wait), as_json)
+    _tell(with_ledgers(directories, work, reader, needs_all=wait), as_json, must_settle=wait)
 
 
 def _named(trade: str) -> CrossTerms | str:
@@ -243,10 +249,16 @@ def _named(trade: str) -> CrossTerms | str:
     return trade if re.fullmatch("[0-9a-fA-F]{4,64}", trade) and not Path(trade).exists() else load_terms(trade)
 
 
-def _tell(found: TradeStatus, as_json: bool) -> None:
+def _tell(found: TradeStatus, as_json: bool, *, must_settle: bool = False) -> None:
     if as_json:
         emit("p2pledger.link.status/1", plain_of(found))
-        return
+    else:
+        _print_status(found)
+    if must_settle and found.status not in ("settled", "decided"):  # An outsider sees only that all have earmarked.
+        raise SystemExit(1)
+
+
+def _print_status(found: TradeStatus) -> None:
     words = {"none": "no vote yet", "unknown": "not connected", "voted": "earmarked or settled"}
     rows = [
         (part.ledger, words.get(part.status, part.status) + " (forced by vote)" * part.is_forced, part.trouble)
@@ -289,15 +301,17 @@ def trades(
         legs = (CrossLeg(leg.deliverer, leg.receiver, leg.asset, leg.amount) for leg in trade.legs)
         return "; ".join(leg_text(leg, names[on]) for leg in legs)
 
-    lines = with_ledgers(directories, work, reader, needs_all=False)
+    skipped: list[str] = []
+    lines = with_ledgers(directories, work, reader, needs_all=False, skipped=skipped)
     if as_json:
         emit("p2pledger.link.trades/1", {"lines": [{"on": on, **plain_of(line)} for on, line in lines]})
-        return
-    print_list(
-        lines,
-        ("on", lambda each: each[0]),
-        ("trade", lambda each: short_id(each[1].trade)),
-        ("legs", lambda each: legs_text(*each)),
-        ("deadline", lambda each: time_text(each[1].deadline_ms)),
-        ("waits for", lambda each: each[1].waits_for),
-    )
+    else:
+        print_list(
+            lines,
+            ("on", lambda each: each[0]),
+            ("trade", lambda each: short_id(each[1].trade)),
+            ("legs", lambda each: legs_text(*each)),
+            ("deadline", lambda each: time_text(each[1].deadline_ms)),
+            ("waits for", lambda each: each[1].waits_for),
+        )
+    require_none_skipped(skipped)

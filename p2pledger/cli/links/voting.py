@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, with_ledgers
+from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, require_none_skipped, with_ledgers
 from p2pledger.cli.options import JsonOption, SignerOption
 from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id
 from p2pledger.cli.shared.views import plain_of, time_text
@@ -180,31 +180,33 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
                 missing.append(await checks.trouble(on, hashes[other]))
         return found
 
-    lines = with_ledgers(directories, work, needs_all=False)
+    skipped: list[str] = []
+    lines = with_ledgers(directories, work, needs_all=False, skipped=skipped)
     if as_json:
         values: list[dict[str, Any]] = [
             {"on": on, **plain_of(line), "trouble": trouble}
             for (on, line), trouble in zip(lines, troubles, strict=True)
         ]
         emit("p2pledger.link.list/1", {"lines": values, "missing": missing})
-        return
-    print_list(
-        lines,
-        ("on", lambda each: each[0]),
-        ("link to", lambda each: each[1].name),
-        ("genesis", lambda each: short_id(each[1].ledger)),
-        ("status", lambda each: each[1].status),
-        (">height", lambda each: each[1].height),
-        ("trusted until", lambda each: time_text(each[1].trusted_until_ms)),
-        (">open", lambda each: each[1].open),
-        (">most", lambda each: each[1].max_open),
-        ("caps", lambda each: _caps_text(each[1])),
-    )
-    for (_, line), trouble in zip(lines, troubles, strict=True):
-        if trouble and line.status != "closed":
+    else:
+        print_list(
+            lines,
+            ("on", lambda each: each[0]),
+            ("link to", lambda each: each[1].name),
+            ("genesis", lambda each: short_id(each[1].ledger)),
+            ("status", lambda each: each[1].status),
+            (">height", lambda each: each[1].height),
+            ("trusted until", lambda each: time_text(each[1].trusted_until_ms)),
+            (">open", lambda each: each[1].open),
+            (">most", lambda each: each[1].max_open),
+            ("caps", lambda each: _caps_text(each[1])),
+        )
+        for (_, line), trouble in zip(lines, troubles, strict=True):
+            if trouble and line.status != "closed":
+                say(f"warning: {trouble}")
+        for trouble in missing:
             say(f"warning: {trouble}")
-    for trouble in missing:
-        say(f"warning: {trouble}")
+    require_none_skipped(skipped)
 
 
 def _caps_text(line: LedgerLinkLine) -> str:

@@ -171,11 +171,12 @@ def install(application: _Code, directory: DirectoryOption = DEFAULT_DIRECTORY, 
         from p2pledger.oversight.verification.replacements import require_same_history
 
         require_same_history(directory, code)
-    nodes = install_on_nodes(directory, code)
+    if not (nodes := install_on_nodes(directory, code)):
+        raise InvalidInput("this directory has no node to install the version on", where=str(directory), code="usage")
     if as_json:
         emit("p2pledger.application.install/1", {"class": code.name, "hash": code.digest.hex(), "nodes": nodes})
     else:
-        print(f"{code.name} {code.digest.hex()} is installed on {', '.join(nodes) or 'no node'}")
+        print(f"{code.name} {code.digest.hex()} is installed on {', '.join(nodes)}")
     if code.replaces:
         say(f"warning: from the next start, it runs in place of {code.replaces.hex()}")
 

@@ -284,14 +284,16 @@ def portfolio(
         fields = "date", "event", "payoff", "asset", "reference", "contract"
         more = {"flows": [dict(zip(fields, each, strict=True)) for each in payments]} if flows else {}
         emit_statement("portfolio", answer, Contracts(accounts, tuple(found)), months=months, unknown=unknown, **more)
-        return
-    if flows:
+    elif flows:
         print_rows(("date", "event", ">payoff", "(asset)", "reference", "contract"), payments, is_quiet=True)
     else:
         print_rows(("month", "(asset)", ">gets", ">pays", ">net"), rows, is_quiet=True)
+    if not query.as_json:
+        say(f"{counted(len(found), 'contract')} of {who} at height {answer.height}")
     for identifier, why in unknown.items():
         say(f"left out: {identifier}: {why}")
-    say(f"{counted(len(found), 'contract')} of {who} at height {answer.height}")
+    if unknown:
+        raise SystemExit(1)
 
 
 def _bounds(parse: Callable[[str], int], low: tuple[str, str], high: tuple[str, str]) -> tuple[float, float]:

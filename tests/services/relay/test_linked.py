@@ -340,7 +340,8 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
         link("earmark", "two", "--by", "broker-1")
         assert "refused on b" in link("refuse", "two", "--by", "broker-1")
         assert "b has refused" in link("show", "two")
-        assert "returned" in link("finish", "two", "--by", "broker-3")
+        assert "returned" in link("finish", "two", "--by", "broker-3", code=1)
+        assert "returned" in link("status", "two", "--wait", code=1)
 
         link("terms", "three", *legs)
         link("earmark", "three", "--by", "broker-2")
@@ -350,6 +351,8 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
         assert "no node of b answers" in told
         assert "settled" in told
         link("finish", "one", code=4)
+        assert "no node of b answers" in link("trades", code=4)
+        assert len(json.loads(link("list", "--json", code=4))["lines"]) == 1
         told = link("refuse", "three", "--by", "broker-2")
         assert "refused on a" in told
         assert "Not connected to b, where an earmark may still wait" in told

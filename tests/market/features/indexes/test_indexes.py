@@ -83,6 +83,8 @@ def arguments_of(name, own):
         known["side"] = b""
     if name == "route":
         return DAVE, ALICE, SHARE, 1, BOND, ()
+    if name == "account_keys":  # With keys it scans all accounts, in pages.
+        return DAVE, (), (), b""
     if name == "proposals":
         return (0,)
     if name.startswith("program_"):
