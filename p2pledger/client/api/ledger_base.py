@@ -388,6 +388,10 @@ class LedgerBase:
             from p2pledger.client.api.zones import with_offsets
 
             plain, _ = with_offsets(name, plain, self._now_ms)
+        elif name == "open" and isinstance(policy := plain.get("policy"), str):
+            from p2pledger.client.api.new_keys import require_valid_keys
+
+            require_valid_keys(policy)
         return plain
 
     async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:

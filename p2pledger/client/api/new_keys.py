@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.upgrade_risks import is_risk_accepted
-from p2pledger.primitives.chain.transactions import Open, SetPolicy
+from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import parse_public_key
 from p2pledger.primitives.notation.operations import parse_field
@@ -32,9 +32,7 @@ _MAX_SHOWN_ACCOUNTS: Final = 10
 _OVERRIDE: Final = "--accept-risk or p2pledger.accept_risk() skips this check"
 
 
-async def with_checked_policy(
-    client: Queries, names: Names, operation: str, fields: dict[str, Any], *, is_command: bool
-) -> dict[str, Any]:
+async def with_checked_policy(client: Queries, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Return an operation's fields with the policy in its plain notation, and with the version of ``set_policy``.
 
     Raises InvalidInput ``bad_key``, or ``risk_not_accepted`` if a key may be mistyped or a removed one stays in force.
@@ -48,8 +46,7 @@ async def with_checked_policy(
         account = parse_field(Account("account"), fields["account"], names)
         before = Policy.decode((await client.party(account)).policy)
     unchecked = _find_unchecked_keys(written, {*names.keys.values(), *dict(before.keys if before else ())})
-    # A program passes keys that nobody has typed, and a new account is empty. It must sign to be registered.
-    if unchecked and (is_command or operation != operation_name(Open)):
+    if unchecked:
         _confirm(
             f"key {unchecked[0].hex()} has no check digits, and a typing error in it could lock the account",
             "Give the key as 'p2pledger keys show' prints it for policies, which is Keypair.checked_public_key, "
@@ -66,6 +63,11 @@ async def with_checked_policy(
         )
     has_version = re.search(r" version \d+$", text, re.IGNORECASE)
     return {**fields, "policy": text if has_version else f"{text} version {before.version + 1}"}
+
+
+def require_valid_keys(policy: str) -> None:
+    """Raise InvalidInput ``bad_key`` for a key in a written policy that is certainly mistyped."""
+    _find_unchecked_keys(policy, ())
 
 
 def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:

@@ -232,7 +232,9 @@ def lookup_plan(operation: str) -> LookupPlan:
 
         complete_trading = with_trading_fields if name in TRADING_OPERATIONS else None
     encumbrances = only if isinstance(only := fields.get("only"), ListOf) else None
-    is_checked = name in _WITH_POLICY or name in _POSTING
+    # A program passes keys that nobody has typed. A new account is empty, and must sign to be registered. So the
+    # library's ``open`` keeps its fast path, and only tests that its keys are valid (``require_valid_keys``).
+    is_checked = name in _POSTING or (name in _WITH_POLICY and name != "open")
     is_completed = name in _FILLED_FROM_RECORDS or (complete_trading and name != "cancel_trading_order")
     return LookupPlan(
         name,
@@ -286,7 +288,7 @@ async def expand_references(
     if plan.name in _WITH_POLICY:
         from p2pledger.client.api.new_keys import with_checked_policy
 
-        given = await with_checked_policy(client, names, plan.name, given, is_command=bool(TYPED_ARGUMENTS.get()))
+        given = await with_checked_policy(client, names, plan.name, given)
     if plan.name in _POSTING:
         from p2pledger.client.api.order_disclosure import require_no_posted_order
 
