@@ -3,7 +3,7 @@
     python benchmarks/against_release.py --cometbft --out comparison
     python benchmarks/against_release.py --rows latency --rates 100 500 2000 --release ee852d0a ../other-checkout
     python benchmarks/against_release.py --rows hold --hold 7200 --rounds 1 --alone
-    python benchmarks/against_release.py --rows market --market 2000 --search --rounds 1 --release 451179b2
+    python benchmarks/against_release.py --rows market --market 2000 --search --rounds 1
     python benchmarks/against_release.py --rows retries --release c7905d87 --rounds 1
     python benchmarks/against_release.py --rows broadcast --release 8f7fdf91 --own-generator
 
@@ -493,7 +493,7 @@ def compare(options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--release", nargs="+", default=["451179b2"], help="commits, or source folders with an optimised core in place")
+    add("--release", nargs="+", default=["fe8463c5"], help="commits, or source folders with an optimised core in place")
     add("--name", help="of a single release in the table and the plot")
     add("--ours", metavar="RELEASE", help="a commit or folder whose nodes replace this checkout's")
     add("--alone", dest="release", action="store_const", const=[], help="run no release")

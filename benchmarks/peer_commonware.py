@@ -402,7 +402,7 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
     add("--networks", nargs="+", choices=NETWORKS, default=list(NETWORKS))
     add("--systems", nargs="+", choices=SYSTEMS, help="by default all, with the release only on loopback")
     add("--clients", type=int, choices=range(1, 1 + _VALIDATORS), help="how many validators have a client")
-    add("--release", default="451179b2", help="a commit, or a source folder with an optimised core; by default 0.6.0")
+    add("--release", default="fe8463c5", help="a commit, or a source folder with an optimised core; by default 0.7.0")
     add("--cometbft", default="", metavar="DIR", help="its programs, built earlier")
     add("--tune", type=parse_settings, default="{}", metavar="JSON", help="settings of commonware")
     add("--stages", action="store_true", help="trace our runs, and split their latency into stages")

@@ -13,10 +13,20 @@ from typing import Any
 import pytest
 
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
-NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5, "c7905d87": 6, "ee852d0a": 7, "451179b2": 8}
+NEWEST_RULES_OF = {
+    "8b1b3a8": 1,
+    "e67925b": 4,
+    "8f7fdf91": 5,
+    "c7905d87": 6,
+    "ee852d0a": 7,
+    "451179b2": 8,
+    "fe8463c5": 9,
+}
 """Release -> the rules version with which its networks begin."""
 RELEASED = tuple(NEWEST_RULES_OF)
 """Commits whose users are promised that their programs and their data go on."""
+WITH_SURFACE = RELEASED[:6]
+"""The releases whose Python names and command options are recorded, in ``surface.json.xz``."""
 RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 """One folder for each release that ``tests.released.recorder`` has recorded."""
 COMPILER = os.environ.get("CC", "gcc")

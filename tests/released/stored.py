@@ -17,6 +17,7 @@ MARKETS = {
     "c7905d87": ("exchange", "corporate-actions", "your-company", "import", "programs", "otc-board"),
     "ee852d0a": ("settlement-day", "real-time", "prices", "omnibus"),
     "451179b2": ("matching", "settlement-queue", "settlement-fails", "import"),
+    "fe8463c5": ("matching", "charges", "routes", "legal-text"),
 }
 """Release -> the pages of its manual whose networks are recorded."""
 

@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
+from p2pledger.primitives.applications.code import allow_code, load_code
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
@@ -37,6 +38,7 @@ RELEASED_COUNTS = {
     "c7905d87": ((1, 3, 4, 5, 6), 201, 60),
     "ee852d0a": ((1, 3, 4, 5, 6, 7), 209, 67),
     "451179b2": ((1, 3, 4, 5, 6, 7, 8), 213, 77),
+    "fe8463c5": ((1, 3, 4, 5, 6, 7, 8, 9), 214, 81),
 }
 """Release -> its rules versions, and the numbers of its operations and of its kinds of scheduled tasks."""
 UNRECORDED_REASONS = {
@@ -61,6 +63,11 @@ UNRECORDED_GATES = {
         "CLOSED_GENESIS": "it only admits a parameter of the genesis, which a chain sets",
         "PARTY_ACCESS": "it only admits a parameter of the genesis, which a chain sets",
         "NEW_VALIDATORS_FINALISE": "it decides when a block is proposed, and no block's result",
+    },
+    "fe8463c5": {
+        "APPLICATIONS": "it only admits a genesis with an application, which some chains have",
+        "CUM_ONLY_TAKES": "it only decides whether a view quotes routes; the schema gates the field of the operation",
+        "PASSED_TURNS": "it decides who proposes a block, and no block's result",
     },
 }
 
@@ -94,6 +101,8 @@ def replay(recording: Recording, executor: str) -> list[str]:
     for chain in recording.chains:
         if chain.genesis not in trees:
             genesis = Genesis.decode(chain.genesis)
+            for source, name in recording.applications if genesis.application else ():
+                allow_code(genesis.network_id, load_code(source, name, "recorded application"))
             trees[chain.genesis] = Chainspec.of(genesis), copy_into(implementation, genesis_state(genesis)), {}
         spec, state, children = trees[chain.genesis]
         for block in chain.blocks:

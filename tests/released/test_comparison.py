@@ -51,6 +51,7 @@ def test_each_frozen_version_and_upgrade_gives_the_released_results(release):
     deals = count_deals(tally)
     for situation in ("paired", "linked", "conflicting", "rejected", "allocated", "retired"):
         assert deals[situation] >= 3, situation
+    assert deals["linked with a place of trade"] >= 3
     assert deals["allocated with a linked side"]
     assert deals["settled with fees and a linked side"]
 

@@ -9,6 +9,7 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.api.clocks import SigningClock
 from p2pledger.client.api.drafts import Draft
@@ -16,7 +17,8 @@ from p2pledger.client.api.outbox import Outbox
 from p2pledger.client.light.client import LightClient
 from p2pledger.cluster.key_rotation import rotate_key
 from p2pledger.cluster.proposal import Proposal
-from p2pledger.engine.directory.config import load_keypair
+from p2pledger.cluster.recovery_settings import SettingOptions, recovered_config
+from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.directory.contacts import Contacts
 from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header, parse_trusted_block
 from p2pledger.engine.network.addressbook import AddressBook
@@ -77,6 +79,25 @@ def test_the_founding_files_give_the_same_network(facts, run):
         run(f"node init Client-{name} --kind client", name)
         run(f"node join {name}.json", name)
         assert Path(name, "genesis.bin").read_bytes() == Path("alpha/genesis.bin").read_bytes()
+
+
+@pytest.mark.parametrize("release", RELEASED[6:])
+@pytest.mark.parametrize("name", ["default", "restricted", "no-rules", "no-access", "no-rules-or-access"])
+def test_a_signed_founding_file_gives_its_genesis_whatever_it_omits(facts, run, name):
+    run(f"genesis assemble founding/{name}.toml founding/{name}.signature --out again.json")
+    for directory, network in ("first", f"founding/{name}.json"), ("second", "again.json"):
+        run("node init Client --kind client", directory)
+        run(f"node join {network}", directory)
+        assert load_genesis(Path(directory)).hash.hex() == facts["founding"][name]
+
+
+@pytest.mark.parametrize("release", RELEASED[6:])
+def test_the_copy_of_a_configuration_restores_the_lost_settings(facts):
+    node = Path("alpha/nodes/Alpha")
+    lost = load_config(node)
+    (node / "config.json").unlink()
+    recovered = recovered_config(Institution.load(Path("alpha")), SettingOptions(), print)
+    assert (recovered, recovered.snapshot_every) == (lost, 5)
 
 
 @pytest.mark.parametrize("release", RELEASED[5:])

@@ -47,8 +47,16 @@ from tests.released.surface import answer_faults
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 NODE = Path("market/nodes/CSDC")
-FORMATS = {"8f7fdf91": (5, 2, 1), "c7905d87": (6, 3, 2), "ee852d0a": (6, 3, 2), "451179b2": (6, 3, 2)}
+FORMATS = {
+    "8f7fdf91": (5, 2, 1),
+    "c7905d87": (6, 3, 2),
+    "ee852d0a": (6, 3, 2),
+    "451179b2": (6, 3, 2),
+    "fe8463c5": (6, 3, 2),
+}
 """Release -> the formats of its index, its FIX store and its keeper's store."""
+BATCHES = {"451179b2": (2, 2), "fe8463c5": (1, 3)}
+"""Release -> the numbers of batches that its node ``busy`` has in ``chain.db`` and in its first batch file."""
 
 
 @pytest.fixture(params=[*(pytest.param(each, marks=pytest.mark.slow) for each in RELEASED[2:-1]), RELEASED[-1]])
@@ -138,23 +146,23 @@ def stored_batches(node):
 
 
 @pytest.mark.parametrize("release", RELEASED[5:])
-def test_a_node_recovers_the_batch_files_to_which_its_rows_and_its_record_log_refer(facts, run):
-    node = Path("busy/nodes/Alpha")
+def test_a_node_recovers_the_batch_files_to_which_its_rows_and_its_record_log_refer(facts, run, release):
+    node, (in_rows, in_file) = Path("busy/nodes/Alpha"), BATCHES[release]
     first, second = (path.name for path in list_batch_files(node))
-    assert stored_batches(node) == (3, {None: 2, first: 2})
+    assert stored_batches(node) == (3, {None: in_rows, first: in_file})
     assert not list(answer_faults([facts["busy"]], run("verify", "busy")["nodes"]))
     with open_store(node):
         pass
-    assert stored_batches(node) == (3, {None: 2, first: 2, second: 2})
+    assert stored_batches(node) == (3, {None: in_rows, first: in_file, second: 2})
     assert not list(answer_faults([facts["busy"]], run("verify", "busy")["nodes"]))
 
 
 @pytest.mark.parametrize("release", RELEASED[5:])
-def test_a_backup_is_restored_with_its_batch_file(facts, run):
+def test_a_backup_is_restored_with_its_batch_file(facts, run, release):
     run("node restore busy.backup --member-key busy/keys/Alpha.json", "restored")
-    node = Path("restored/nodes/Alpha")
+    node, (in_rows, in_file) = Path("restored/nodes/Alpha"), BATCHES[release]
     [file] = list_batch_files(node)
-    assert stored_batches(node) == (3, {None: 2, file.name: 2})
+    assert stored_batches(node) == (3, {None: in_rows, file.name: in_file})
     assert not list(answer_faults([facts["busy_backup"]], run("verify", "restored")["nodes"]))
 
 

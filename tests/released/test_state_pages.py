@@ -27,8 +27,13 @@ pytestmark = pytest.mark.skipif(not core.compiled, reason="the core is not compi
 
 
 @pytest.fixture(params=RELEASED[4:])
-def facts(request, tmp_path, monkeypatch):
-    return enter_samples(RECORDED / request.param / "service_samples.tar.xz", tmp_path, monkeypatch)
+def release(request):
+    return request.param
+
+
+@pytest.fixture
+def facts(release, tmp_path, monkeypatch):
+    return enter_samples(RECORDED / release / "service_samples.tar.xz", tmp_path, monkeypatch)
 
 
 def check_rows(version, recorded):
@@ -68,6 +73,7 @@ async def test_a_rebuild_is_reported_as_another_source(facts):
     assert (await open_and_check("crashed", facts["crashed"]))["source"] == "genesis"
 
 
+@pytest.mark.parametrize("release", RELEASED[4:6])  # A fed index keeps no state.
 def test_an_index_resumes_from_its_checkpoint(facts):
     node = Path("market/nodes/CSDC")
     genesis = load_genesis(node)

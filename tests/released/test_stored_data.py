@@ -97,7 +97,7 @@ def test_stored_proofs_still_prove(release: str, p2pledger: Command, tmp_path: P
     assert p2pledger("proof", "verify", directory / "bond.proof", "--amount", 999_951, *place).code == 1
 
 
-@pytest.mark.quick_cases("8b1b3a8-simplex", "451179b2-simplex")
+@pytest.mark.quick_cases("8b1b3a8-simplex", "fe8463c5-simplex")
 @pytest.mark.parametrize("engine", ENGINES)
 @pytest.mark.parametrize("release", RELEASED)
 def test_a_stored_cluster_replays(engine: str, release: str, tmp_path: Path, p2pledger: Command) -> None:
@@ -113,7 +113,7 @@ def test_a_stored_cluster_replays(engine: str, release: str, tmp_path: Path, p2p
         }
 
 
-@pytest.mark.quick_cases("451179b2-matching")
+@pytest.mark.quick_cases("fe8463c5-matching")
 @pytest.mark.parametrize(("commit", "market"), [(commit, each) for commit in RELEASED[1:] for each in MARKETS[commit]])
 def test_a_stored_market_replays_to_its_roots(commit: str, market: str, tmp_path: Path, p2pledger: Command) -> None:
     directory = unpacked(commit, market, tmp_path)

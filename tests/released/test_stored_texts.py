@@ -1,6 +1,6 @@
 """Receipts and rows store the texts of refusals. Rewording one would fork a network on released rules.
 
-``stored_texts.txt`` lists their literal parts up to 0.6.0. ``python -m tests.released.test_stored_texts FOLDER``
+``stored_texts.txt`` lists their literal parts up to 0.7.0. ``python -m tests.released.test_stored_texts FOLDER``
 prints those of a checkout. Add its new lines and remove none: it misses a text that has moved into a helper.
 """
 

@@ -12,11 +12,11 @@ import typer
 
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.released import surface
-from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, load_description
+from tests.released.history import NEWEST_RULES_OF, REPOSITORY, WITH_SURFACE, load_description
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.parametrize("commit", WITH_SURFACE)
 def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
     record = load_description(commit, "surface")
     # These defaults mean "the newest rules version", whichever that is.

@@ -11,7 +11,7 @@ import pytest
 
 import p2pledger
 from scripts.generate.python_api import PUBLIC_MODULES, PYTHON_GROUPS
-from tests.released.history import RELEASED, load_description
+from tests.released.history import WITH_SURFACE, load_description
 from tests.released.surface import added_exports, present_modules
 
 PACKAGE = Path(p2pledger.__file__).parent
@@ -44,7 +44,7 @@ def test_every_public_name_can_be_had(name: str) -> None:
 def released() -> dict[str, set[str]]:
     """The names that any release exported, by the present path of their module."""
     names: dict[str, set[str]] = {}
-    for commit in RELEASED:
+    for commit in WITH_SURFACE:
         for path, exported in load_description(commit, "surface")["modules"].items():
             names.setdefault(import_module(path).__name__, set()).update(exported)
     return names
@@ -80,7 +80,7 @@ def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
 
 def test_no_name_of_the_last_release_has_left_its_export_list() -> None:
     """A star import would miss it, even if an alias remains."""
-    modules = load_description(RELEASED[-1], "surface")["modules"]
+    modules = load_description(WITH_SURFACE[-1], "surface")["modules"]
     lost = {path: names.keys() - getattr(import_module(path), "__all__", names) for path, names in modules.items()}
     assert {path: names for path, names in lost.items() if names} == {}
 

@@ -1,4 +1,4 @@
-"""Draws that are dense in the matching of rules version 8 (docs/reference/protocol/sides.md).
+"""Draws that are dense in the matching of rules versions 8 and 9 (docs/reference/protocol/sides.md).
 
 A *deal* is one sale, which both firms and a venue may enter. Its steps come in a random order, and may be refused.
 Some are kept for a later round, by when the trade has settled, failed or retired, or the rules have been upgraded.
@@ -12,6 +12,7 @@ from p2pledger.market.conditions.parties import sub_account_of
 from p2pledger.market.features.settlement.entry.rejections import Rejection
 from p2pledger.market.features.settlement.rows import ALLOCATED, InstructionRow, Settlement
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SetPriority, SettlePart, part_id
 from p2pledger.primitives.market.instructions import (
@@ -134,7 +135,13 @@ class Deals:
             for leg in (report.legs if room.one_in(4) else report.legs[:2])
         )
         side = replace(report, by=firm, origin=Origin.PARTY, counterparty=other_firm, leg_count=len(legs), legs=legs)
-        return self._with_new_reference(side)
+        return self._with_new_reference(replace(side, **self._draw_place()))
+
+    def _draw_place(self):
+        """Return the fields that state a place of trade, if any."""
+        if not Gate.PLACE_OF_TRADE.applies(self.room.stage.rules_version):
+            return {}
+        return self.room.pick(({}, {}, {"venue": VENUE}, {"venue": VENUE}, {"otc": True}))
 
     def _accounts_of(self, firm):
         return self._sub_accounts() if firm == BROKER else []
@@ -152,6 +159,7 @@ class Deals:
             {"settle_day": side.settle_day + 7},
             {"trade_day": side.trade_day - 1},
             {"reference": self.room.pick(("", side.reference.lower()))},
+            *([{"venue": b"", "otc": not side.otc}] if side.venue or side.otc else []),
         )
         return replace(side, **self.room.pick(changes))
 
@@ -211,7 +219,7 @@ def count_deals(tally):
 
 def _correct_to(side):
     terms = (side.reference, side.trade_day, side.settle_day, side.calendar, side.legs)
-    return CorrectInstruction(side.id, side.by, *terms)
+    return CorrectInstruction(side.id, side.by, *terms, venue=side.venue, otc=side.otc)
 
 
 def _find_situations(books, deal):
@@ -225,6 +233,7 @@ def _find_situations(books, deal):
             "paired": row.is_principal and row.pair,
             "linked": row.links,
             "conflicting": row.conflict,
+            "linked with a place of trade": row.links and any(each.venue for each in rows.values()),
             "rejected": books.row(Rejection, Rejection.key(row.by, identifier)),
             "allocated": is_allocated,
             "allocated with a linked side": is_allocated and row.links,

@@ -1,12 +1,12 @@
-"""Record the interfaces, the chains and the stored data of a release, with that release's own code.
+"""Record the JSON responses, the chains and the stored data of a release, with that release's own code.
 
     python -m tests.released.recorder COMMIT [--only PART]... [--cases FOLDER]
 
-The release is built from the Git history. The results go to ``tests/released/recorded/COMMIT/``; commit them, add
-COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
+The release is built from the Git history. The results go to ``tests/released/recorded/COMMIT/``. Commit them, and never
+record a release again to make a test pass. docs/internals/testing.md has the other steps.
 
 The scripts for ``chains`` and ``samples`` run under the release, not under today's code. So they import the release's
-module paths and test helpers, and must not follow when these move. They are written for release 0.6.0, and are adapted
+module paths and test helpers, and must not follow when these move. They are written for release 0.7.0, and are adapted
 to the next one when that is recorded. The scripts for an earlier release are this folder as of its successor. The other
 parts work with every release.
 """
@@ -23,21 +23,27 @@ from tests.released.history import RECORDED, environment_of, program_of
 from tests.released.recorder.networks import record_clusters, record_markets
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("surface", "responses", "clusters", "markets", "chains", "samples")
-STORIES = (
-    "tests/market",
-    "tests/engine/ledger",
-    "tests/client/programs/test_templates.py",
+PARTS = ("responses", "clusters", "markets", "chains", "samples")
+IGNORED = (
+    "--ignore=tests/market/days",
+    "--ignore=tests/market/features/applications",
     "--ignore=tests/market/index",
     "--ignore=tests/market/twins",
     "--ignore=tests/market/walk",
     "--ignore-glob=*_walk.py",
     "--ignore-glob=*busy*",
     "--deselect=tests/market/test_version_differences.py::test_an_operation_of_the_highest_code_runs_end_to_end",
-    "-m",
-    "not reference_core",
 )
-"""The release's tests whose blocks are candidates. ``scenarios.py`` has shorter walks.
+STORIES = {
+    "twins": ("not slow", "tests/market/twins/test_delayed_rights.py"),
+    "stories": ("not slow", "tests/market", "tests/engine/ledger", "tests/client/programs/test_templates.py"),
+    "slow": (
+        "slow",
+        *(f"tests/market/{each}" for each in ("features", "interplay", "trades", "close_outs", "conditions")),
+    ),
+}
+"""The mark and the paths of the release's tests whose blocks are candidates. ``scenarios.py`` has shorter walks, and
+an application that imports no test.
 
 A few fail, because ``block_log.py`` replaces helpers on which they rely. Their blocks up to the failure are valid."""
 
@@ -59,18 +65,19 @@ def log_blocks(program: Path, log: Path, *arguments: object, check: bool = True)
 
 def record_chains(program: Path, folder: Path, cases: Path | None) -> None:
     with tempfile.TemporaryDirectory() as scratch:
-        logs = [log_blocks(program, Path(scratch, "stories.log"), *STORIES, check=False)]
+        logs = []
+        for name, (mark, *paths) in STORIES.items():
+            selection = (*paths, *IGNORED, "-m", f"{mark} and not reference_core")
+            logs.append(log_blocks(program, Path(scratch, f"{name}.log"), *selection, check=False))
         if cases is not None:
             logs.append(log_blocks(program, Path(scratch, "cases.log"), "--noconftest", cases.resolve(), check=False))
         logs.append(log_blocks(program, Path(scratch, "scenarios.log"), "--noconftest", HERE / "scenarios.py"))
         run(program, HERE / "choose.py", folder, *logs)
 
 
-def record_description(part: str, program: Path, folder: Path) -> None:
-    # Python can read the parameters of the reference core, but not those of the compiled one.
-    environment = {**os.environ, "P2PLEDGER_CORE": "reference"}
-    described = subprocess.check_output([sys.executable, HERE.parent / f"{part}.py"], cwd=program, env=environment)
-    (folder / f"{part}.json.xz").write_bytes(lzma.compress(described))
+def record_responses(program: Path, folder: Path) -> None:
+    described = subprocess.check_output([sys.executable, HERE.parent / "responses.py"], cwd=program)
+    (folder / "responses.json.xz").write_bytes(lzma.compress(described))
 
 
 def main() -> None:
@@ -86,8 +93,8 @@ def main() -> None:
     folder.mkdir(parents=True, exist_ok=True)
     os.environ.update(environment_of(program))
     parts = options.only or PARTS
-    for part in {"surface", "responses"}.intersection(parts):
-        record_description(part, program, folder)
+    if "responses" in parts:
+        record_responses(program, folder)
     if "clusters" in parts:
         record_clusters(folder)
     if "markets" in parts:

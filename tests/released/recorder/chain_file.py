@@ -48,6 +48,8 @@ class Recording(NamedTuple):
     chains: tuple[Chain, ...]
     gates: tuple[str, ...] = ()
     """Those of the release's newest rules version."""
+    applications: tuple[tuple[bytes, str], ...] = ()
+    """The file and the class of each version that a chain with an application may run."""
 
     def save(self, path: Path) -> None:
         path.write_bytes(lzma.compress(msgpack.packb(self), preset=9 | lzma.PRESET_EXTREME))
@@ -75,7 +77,7 @@ def with_rows(state: Any, rows: tuple[tuple[int, bytes, bytes | None], ...]) -> 
 def operation_codes(block: Block) -> list[list[int]]:
     """The codes of the operations of each transaction."""
     transactions = (each for batch in block.batches for each in msgpack.unpackb(batch)[0][-1])
-    return [[operation[0] for operation in body[6]] for body, _ in transactions]
+    return [[operation[0] for operation in body[6]] for body, *_ in transactions]
 
 
 def rules_version(block: Block) -> int:

@@ -37,9 +37,10 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.engine.ledger.queries import rows
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
+from p2pledger.primitives.applications.code import allow_code, load_code
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
@@ -64,6 +65,10 @@ TRACED = (f"{PACKAGE}/engine/ledger/", f"{PACKAGE}/market/")
 UNTRACED = (f"{PACKAGE}/engine/ledger/books.py", f"{PACKAGE}/engine/ledger/tables.py")
 """Row access: every block runs through it, and tracing it would take most of the time."""
 NEWEST_GATES = [gate for gate in Gate if gate.since == NEWEST_RULES]
+APPLICATIONS = tuple(
+    (Path(__file__).with_name("deposit_box.py").read_bytes(), name)
+    for name in ("DepositBox", "Unmigratable", "Upgraded")
+)
 BITS: dict[object, int] = {}
 
 
@@ -116,7 +121,7 @@ def traced(call):
 
 def without_signatures(batch):
     content, _ = msgpack.unpackb(batch)
-    for _, signatures in content[-1]:
+    for _, signatures, *_ in content[-1]:
         for pair in signatures:
             pair[1] = bytes(64)
     blank = msgpack.packb([content, bytes(64)])
@@ -204,6 +209,8 @@ def read_logs(paths):
             for entry in msgpack.Unpacker(file):
                 if len(entry) == 1:
                     genesis = Genesis.decode(entry[0])
+                    for source, kind in APPLICATIONS if genesis.application else ():
+                        allow_code(genesis.network_id, load_code(source, kind, "deposit_box.py"))
                     root = nodes.setdefault(genesis.network_id, Node("genesis", genesis, genesis_state(genesis)))
                     known[genesis.network_id, root.state.root(), 0, FIRST_RULES] = promoted[root] = root
                     continue
@@ -278,6 +285,7 @@ def save(path, nodes, kept):
         {int(reason): reason.title for reason in Reason if reason.is_of_receipts},
         tuple(chains),
         tuple(gate.name for gate in NEWEST_GATES),
+        APPLICATIONS,
     ).save(path)
     covered = 0
     for leaf in leaves:

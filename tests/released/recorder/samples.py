@@ -4,6 +4,7 @@
     pruned/       the same network with a pruned store and its anchor snapshot
     alpha/        an institution that founded a network; with its founding files, its backup and its session key
     newcomer/     a reader that has joined it by invitation.json, and has pinned the invitation's block
+    founding/     signed founding files that state or omit the rules version and the access settings
     rotating/     one validator, and a member whose key rotation was interrupted while both keys are valid
     facts.json    identifiers and roots, as the release reported them
 
@@ -16,6 +17,7 @@ hold real times and fresh keys, so no two runs give the same bytes. ``service_sa
 
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -36,6 +38,7 @@ from p2pledger import sync
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.outbox import Outbox, OutboxEntry
 from p2pledger.cli.app import app
+from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.cluster.key_rotation import rotate_key
 from p2pledger.engine.network.addressbook import AddressBook, Endpoint
@@ -179,6 +182,34 @@ def write_institution(facts):
     [facts["alpha"]] = run("verify", "alpha")["nodes"]
 
 
+def write_founding_files(facts):
+    """Each has its signature, and the network file that they give. Some lack lines, as a hand-written file may."""
+    access = "starts_closed|accredited_issuers|party_access"
+    variants = {
+        "default": ("", ""),
+        "restricted": ("--access restricted", ""),
+        "no-rules": ("", "rules"),
+        "no-access": ("", access),
+        "no-rules-or-access": ("", f"rules|{access}"),
+    }
+    run(f"node init Beta --address {free_address()} --role depository --register CSD", "founder")
+    Path("founding").mkdir()
+    facts["founding"] = {}
+    for name, (options, omitted) in variants.items():
+        stem, file = f"founding/{name}", Path(f"founding/{name}.toml")
+        run(f"genesis draft {file} founder/card.toml --name {name} {options}")
+        text, count = re.subn(rf"(?m)^({omitted}) = .*\n", "", file.read_text())
+        assert count == len(re.findall(r"\w+", omitted))
+        file.write_text(text)
+        run(f"genesis sign {file} --out {stem}.signature", "founder")
+        run(f"genesis assemble {file} {stem}.signature --out {stem}.json")
+        run("node init Client --kind client", "client")
+        run(f"node join {stem}.json", "client")
+        facts["founding"][name] = load_genesis(Path("client")).hash.hex()
+        shutil.rmtree("client")
+    shutil.rmtree("founder")
+
+
 def write_rotation(facts):
     def interrupt(step):
         if "has the new key" in step:
@@ -219,5 +250,5 @@ def write_archive(target, *writers):
 
 
 if __name__ == "__main__":
-    writers = write_keys, write_address_book, write_rotation, write_cluster, write_institution
+    writers = write_keys, write_address_book, write_rotation, write_cluster, write_institution, write_founding_files
     write_archive(Path(sys.argv[1]).resolve(), *writers)

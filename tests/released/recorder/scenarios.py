@@ -14,14 +14,16 @@ from unittest.mock import patch
 
 import pytest
 from block_log import log
+from deposit_box import DepositBox, Unmigratable, Upgraded
 
 from p2pledger import core
+from p2pledger.engine.directory.applications import allow_applications, genesis_entry, read_applications
 from p2pledger.market.contracts.day_counts import CONVENTIONS
 from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market import agenda
 from p2pledger.market.features.obligations.rows import Obligation, obligation_id
 from p2pledger.market.features.orders.sums import ENCUMBRANCE_PAGE
-from p2pledger.market.features.settlement.unmatched import PAGE_TASKS
+from p2pledger.market.features.settlement.legacy.unmatched_review import PAGE_TASKS
 from p2pledger.market.features.validators.elastic import PERIOD_MS, period_of
 from p2pledger.market.holdings.due import DueKind, next_due_ms
 from p2pledger.engine.ledger.queries import rows
@@ -29,13 +31,16 @@ from p2pledger.market.history.report import changed_rows
 from p2pledger.engine.ledger.rules_in_force import rules_after
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.load.trades import isin_of
+from p2pledger.primitives.applications.values import Account, encode_value
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Member, Money
-from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
+from p2pledger.primitives.chain.idempotency import Once
+from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer, sign_bundle
 from p2pledger.primitives.chain.work import COSTS, LEAST_BLOCK_WORK
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ServiceBond
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication, CallPayment
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.confidential import pool_account
@@ -735,6 +740,22 @@ def test_quick_a_review_of_fails_runs_after_the_upgrade():
     assert real_time.is_settled(world, trade)
 
 
+def test_quick_a_retry_of_version_7_runs_after_the_upgrade():
+    world = real_time.opened(rules_version=7)
+    trade = matched(world, dvp(quantity=5_000), calendar="TARGET")
+    real_time.idle(world)
+    world.do(Issue(BOND, ALICE, 4_000), "issuer")
+    assert DueKind.RETRY_FUNDED in {key[8] for key, _ in rows(world.version, Table.DUE)}
+    world.rules_version = NEWEST_RULES
+    for _ in range(3):
+        world.block()
+    assert real_time.is_settled(world, trade)
+
+
+def test_quick_an_asset_is_defined_once():
+    founded().refuse("asset_exists", Define(BOND, AssetKind.SECURITY, 0, ISSUER, "Bond"), "csdc", "issuer")
+
+
 def test_quick_a_customer_ports_units_that_her_expelled_broker_has_offered():
     world = with_customer(council(VOTERS[:4]))
     sub_account = open_sub(world)
@@ -771,6 +792,102 @@ def test_quick_the_work_and_the_surcharge_of_channel_entries():
     assert set(titles(world, *refused)) == {"unknown_channel", "block_full"}
 
 
+def test_quick_the_transactions_of_a_bundle_are_independent():
+    world = founded()
+    steps = (PAYMENT, Transfer(ALICE, BOB, BOND, 10**6), instruct("alice", dvp(), "bob"), PAYMENT)
+    bodies = [Transaction(world.spec.network_id, 99, bytes([at]) * 16, ALICE, (each,)) for at, each in enumerate(steps)]
+    *first, last = (signed for _, signed in sign_bundle(bodies, [key("alice")]))
+    assert titles(world, *first) == ["ok", "insufficient_free", "ok"]
+    assert titles(world, last, first[0]) == ["ok", "duplicate"]
+
+
+def test_quick_sides_that_are_entered_again_settle_again():
+    world = founded()
+    world.do(calendar(), "operator")
+    for by, other in (("alice", "bob"), ("bob", "alice")) * 2:
+        world.do(instruct(by, dvp(quantity=10), other, reference="T-1", calendar="TARGET"), by)
+    run(world, TODAY + 2, 0)
+    assert world.free("bob", BOND) == 1_020
+
+
+# Applications
+
+
+def with_application(callers="members"):
+    versions = read_applications([DepositBox, Unmigratable, Upgraded])
+    made = replace(genesis(), rules=NEWEST_RULES, application=genesis_entry(versions[0], callers)).check()
+    allow_applications(made, versions)
+    world = World(made, may_fault=True)
+    world.do(Define(CASH, AssetKind.MONEY, 2, account("icbc"), "Yuan"), "icbc")
+    world.do([Issue(CASH, each, 1_000) for each in (ALICE, BOB)], "icbc")
+    return world, versions
+
+
+def call(method, by=ALICE, pay=0, **arguments):
+    return CallApplication(by, method, encode_value(arguments), (CallPayment(CASH, pay),) if pay else ())
+
+
+def test_quick_an_application_accepts_and_refuses_calls():
+    founded().refuse("no_application", call("count", rows=1), "alice")
+    world, _ = with_application()
+    for reason, operations in (
+        ("ok", call("deposit", pay=70, units=70)),
+        ("application_rejected", call("deposit", pay=5, units=6)),
+        ("application_rejected", call("deposit", pay=7, units=6)),
+        ("insufficient_free", call("deposit", pay=931, units=931)),
+        ("application_rejected", call("withdraw", target=Account(bytes(32)))),
+        ("application_rejected", call("withdraw", target=Account(APPLICATION_ACCOUNT))),
+        ("ok", call("withdraw", target=Account(BOB))),
+        ("application_rejected", call("withdraw", target=Account(BOB))),
+        *(("ok", call("label", rank=rank, tags=["é", ""], seal=None, sizes={"b": 2, "a": -1})) for rank in (300, -9)),
+        ("ok", call("label", rank=-2, tags=[], seal=b"\0\xff", sizes={})),
+        ("ok", call("count", rows=999)),
+        ("application_failed", call("count", rows=1_000)),
+        ("ok", call("count", rows=970, size_bytes=30_000)),
+        ("application_failed", call("count", rows=971, size_bytes=30_000)),
+        ("application_failed", call("count", rows=1, size_bytes=32_768)),
+        ("application_failed", call("count", rows=0)),
+        ("bad_call", call("count")),
+        ("bad_call", call("count", rows="1")),
+        ("bad_call", call("count", rows=1, columns=1)),
+        ("bad_call", call("held", owner=Account(ALICE))),
+        ("bad_call", CallApplication(ALICE, "count", b"\xc1")),
+        ("bad_call", [call("count", rows=1), call("count", rows=2)]),
+        ("bad_call", replace(call("deposit", units=2), payments=(CallPayment(CASH, 1),) * 2)),
+        ("program_account", Transfer(ALICE, APPLICATION_ACCOUNT, CASH, 1)),
+    ):
+        assert titles(world, world.signed(operations, "alice")) == [reason], operations
+    once = Once(bytes(16), bytes(16), bytes(16))
+    for salt in (1, 2):
+        operations = (call("deposit", pay=3, units=3),)
+        body = Transaction(world.spec.network_id, 99, bytes([salt]) * 16, ALICE, operations, once=once)
+        world.block(body.sign([key("alice")]))
+    for days in (1, 5, 90):  # The results expire.
+        world.wait_until(world.now_ms + days * DAY_MS)
+
+
+def test_quick_an_application_wakes_up_and_is_upgraded():
+    world, versions = with_application()
+    world.do(call("deposit", pay=40, units=40, term_ms=DAY_MS), "alice")
+    world.do(call("deposit", BOB, pay=9, units=9, term_ms=DAY_MS), "bob")
+    world.do(by_authority(power=Power.FREEZE, account=BOB), *REGULATORS)
+    for version in versions[1:]:
+        enact(world, changes.UpgradeApplication(version.name, version.digest))
+        world.block()
+    world.do(call("withdraw", target=Account(ALICE)), "alice")
+    world.do(call("deposit", pay=11, units=11, term_ms=2 * DAY_MS), "alice")
+    run(world, TODAY + 4, 0)
+    assert world.free("alice", CASH) == 1_000
+
+
+@pytest.mark.parametrize(("callers", "reason"), [("anyone", "ok"), ("members", "unknown_account")])
+def test_quick_a_new_key_calls_an_application(callers, reason):
+    (world, _), stranger = with_application(callers), key("stranger")
+    by = account_of_key(stranger.public_key)
+    body = Transaction(world.spec.network_id, 99, bytes(16), by, (call("count", by, rows=1),))
+    assert titles(world, body.sign([stranger])) == [reason]
+
+
 # Seeded walks
 
 
@@ -797,6 +914,6 @@ def test_a_walk(monkeypatch, seed):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400)
 
 
-@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis"), (102, 7, "")])
+@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis"), (102, 8, "")])
 def test_long_walk(monkeypatch, seed, earlier_rules, retains):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400, earlier_rules, retains)

@@ -4,6 +4,8 @@
     busy/         an institution after SIGKILL, with batches in chain.db and in two batch files. Only its record log
                   refers to the second file. busy.backup was made before that file
     paged/        one validator whose state pages fill several segments, the first of which compaction has deleted
+    fed/          one validator whose feed has every block, with trade records and bundles; bundle.outbox is unsent
+    application/  one validator whose application was upgraded by vote, with both files and a waiting wake-up
     market/       one validator with its index, on which all the following services ran; it holds their keys
       keepers/    a keeper's register, with notes and lodged tickets
     gateway/      a FIX gateway with a resting order, and a fill that its client has not received
@@ -28,7 +30,7 @@ import sys
 import time
 from contextlib import contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import trio
@@ -41,7 +43,8 @@ from p2pledger import sync
 from p2pledger.cli.app import app
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.client.api.outbox import Outbox, OutboxEntry
+from p2pledger.primitives.chain.transactions import Transaction, Transfer, sign_bundle
 from p2pledger.primitives.names import asset_id
 from p2pledger.replication import Payment, replicate
 from p2pledger.services.fix.gateway.config import load_config
@@ -105,7 +108,7 @@ def write_crashed_node(facts):
 def found_network(directory, prefix=""):
     """Found a network of the institution Alpha. The names of the founding files begin with ``prefix``."""
     run(f"node init Alpha --address {free_address()} --role depository --register CSD", directory)
-    run(f"genesis draft {prefix}founding.toml {directory}/card.toml --name bonds", directory)
+    run(f"genesis draft {prefix}founding.toml {directory}/card.toml --name bonds --access open", directory)
     run(f"genesis sign {prefix}founding.toml --out {prefix}Alpha.signature", directory)
     run(f"genesis assemble {prefix}founding.toml {prefix}Alpha.signature --out {prefix}network.json", directory)
     run(f"node join {prefix}network.json", directory)
@@ -144,6 +147,57 @@ def write_paged_node(facts):
         trio.run(pay_all_brokers)
         segments = [int(path.stem) for path in Path("paged/nodes/CCDC/state").glob("*.pages")]
     [facts["paged"]] = run("verify", "paged")["nodes"]
+
+
+def write_fed_node(facts):
+    """Three trades have settled, one is matched for a later day, and one side waits for its counterpart."""
+    today = datetime.now(UTC).date()
+    hours = {"utc_offset": "+00:00", "opening_minute": "00:00", "settlement_minute": "00:00", "cut_off_minute": "24:00"}
+    shared = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "money": CASH, "calendar": "RT"}
+    sides = [
+        {
+            "by": by,
+            "own_reference": f"T-{at}",
+            "quantity": 10**at,
+            "amount": at + 1,
+            "settle_day": today + timedelta(days),
+        }
+        for by in ("broker-1", "broker-2")
+        for at, days in enumerate((0, 0, 0, 30, 30))
+    ]
+    with sync.Cluster(1, seed=7, brokers=2, directory="fed", index=True) as cluster:
+        ledger = cluster.ledger()
+        ledger.do("set_calendar", by="CSDC", name="RT", late="move", real_time=True, **hours).check()
+        for outcome in ledger.enter_sides(sides[:-1], trade_day=today, **shared):
+            outcome.check()
+        while ledger.holdings("broker-2")[BOND] < 1_000_111:
+            time.sleep(0.1)
+        ledger.transfer("broker-2", "broker-1", CASH, 1).check()
+        facts["instructions"] = run("instruction list", "fed")
+        payer, payee = map(cluster.consortium.account, ("broker-1", "broker-2"))
+        network_id, keypair = cluster.genesis.network_id, cluster.consortium.keypair("broker-1")
+    [facts["fed"]] = run("verify", "fed")["nodes"]
+    assert [path.stem.lstrip("0") for path in Path("fed/nodes/CCDC/index/feed").iterdir()] == ["1"]
+
+    transfers = (Transfer(payer, payee, asset_id(SHARE), units) for units in (3, 40))
+    bodies = [Transaction(network_id, facts["fed"]["height"] + 50, bytes(16), payer, (each,)) for each in transfers]
+    bundle, outbox = sign_bundle(bodies, [keypair]), Outbox(Path("bundle.outbox"))
+    trio.run(outbox.store, [OutboxEntry.from_signed(signed, f"B-{at}") for at, (_, signed) in enumerate(bundle)])
+    outbox.close()
+    facts["bundle"] = [identifier.hex() for identifier, _ in bundle]
+
+
+def write_application(facts):
+    source = Path(__file__).with_name("deposit_box.py").read_text()
+    Path("first.py").write_text(source)
+    Path("second.py").write_text(source + "# The second version.\n")
+    options = {"application": "first.py:DepositBox", "holdings": {CASH: 100}, "seed": 7}
+    with sync.Cluster(1, directory="application", **options) as cluster:
+        ledger = cluster.ledger("alice")
+        ledger.call("deposit", by="alice", units=30, term_ms=10**13, pay={CASH: 30}, once="D-1")
+        facts["upgraded"] = cluster.upgrade_application("second.py:Upgraded")
+        assert ledger.call("deposit", by="alice", units=5, pay={CASH: 5}).value == 35
+    [facts["application"]] = run("verify --installed", "application")["nodes"]
 
 
 async def trade_by_fix(facts):
@@ -265,8 +319,6 @@ def write_market(facts):
     try:
         for write in (write_gateway, write_keeper, write_rscoin, write_cap_table):
             write(facts)
-        market("cluster down")
-        market("cluster up --detach --no-explorer")  # The index writes a checkpoint when it starts again.
         write_replicas(facts)
         plainly("report export all --follow --once --out lake")
         while not list(Path("market/nodes").glob("*/scrub.json")):
@@ -274,7 +326,6 @@ def write_market(facts):
             time.sleep(1)
     finally:
         market("cluster down")
-    assert Path("market/nodes/CSDC/index/state/checkpoint").exists()
     [facts["market"]] = market("verify")["nodes"]
 
 
@@ -317,6 +368,8 @@ if __name__ == "__main__":
         write_crashed_node,
         write_busy_node,
         write_paged_node,
+        write_fed_node,
+        write_application,
         write_market,
         write_linked_networks,
         write_restart,

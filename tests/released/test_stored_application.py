@@ -1,0 +1,39 @@
+"""The network of an application that a release stored. See ``application/`` in ``recorder/service_samples.py``."""
+
+from pathlib import Path
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.primitives.chain.genesis import PYTHON_VERSION
+from tests.released.history import RECORDED, RELEASED
+from tests.released.stored import enter_samples
+from tests.released.surface import answer_faults
+
+CASH = "CNY@ICBC"
+
+
+@pytest.fixture(params=RELEASED[6:])
+def facts(request, tmp_path, monkeypatch):
+    facts = enter_samples(RECORDED / request.param / "service_samples.tar.xz", tmp_path, monkeypatch)
+    if (python := load_genesis(Path("application")).application.python) != PYTHON_VERSION:
+        pytest.skip(f"the recorded application needs Python {python}")
+    return facts
+
+
+@pytest.mark.parametrize("code", ["--installed", "--application first.py:DepositBox --application second.py:Upgraded"])
+def test_the_store_replays_through_its_upgrade(facts, run, code):
+    assert not list(answer_faults([facts["application"]], run(f"verify {code}", "application")["nodes"]))
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+def test_the_node_runs_its_installed_version_on_its_stored_rows(facts):
+    with sync.Cluster(directory="application") as cluster:
+        ledger = cluster.ledger("alice")
+        assert ledger.query("upgraded").value == facts["upgraded"]
+        assert ledger.query("held", owner="alice").value == 35
+        assert [event.name for event in ledger.application_events()] == ["deposited", "upgraded", "deposited"]
+        assert ledger.call("withdraw", by="alice", target="bob").value == 0
+        assert [ledger.holdings(name)[CASH] for name in ("alice", "bob")] == [65, 135]
