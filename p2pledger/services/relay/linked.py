@@ -27,6 +27,7 @@ import trio
 from p2pledger.client.access.connecting import connect
 from p2pledger.client.access.consortium import has_genesis
 from p2pledger.client.access.remote import issuer_of, require_asset
+from p2pledger.client.api.amendments import fetch_terms
 from p2pledger.client.api.client import CannotConnect, ConnectionLost, Outcome, RequestFailed, TimedOut
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.expiry import with_expiry
@@ -40,6 +41,7 @@ from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.features.cross_ledger.packing import vote_key
 from p2pledger.primitives.chain.transactions import Issue, Operation
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.changes import AssetCap, LinkLedger, decode_change
 from p2pledger.primitives.market.cross_ledger import MAX_TERM_MS, CrossLeg, CrossTerms, LedgerPart, TradeVote
@@ -49,6 +51,7 @@ from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.cross_ledger import CrossTrade, LedgerLinkLine
 from p2pledger.primitives.responses.governance import ProposalLine
+from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.schema.fields import Account, TimeMs
 from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
@@ -130,6 +133,10 @@ class LinkedLedgers:
         names = await fetch_ledger_names(ledger)
         capped = sorted((asset_id(asset), _units(amount, asset, names)) for asset, amount in (caps or {}).items())
         facts: dict[str, Any] = other.link_fields()
+        # The guard is read before the limits, so that a change in between makes the proposal fail.
+        terms = await read_with_retry(
+            [ledger.client], partial(fetch_terms, ledger.client, LinkLedger, [facts["ledger"]])
+        )
         for present in await self.links(on):
             if present.ledger == facts["ledger"]:
                 facts |= {each: getattr(present, each) for each in _LINK_LIMITS}
@@ -137,9 +144,12 @@ class LinkedLedgers:
         facts |= limits
         change = LinkLedger(name=name, caps=tuple(AssetCap(*cap) for cap in capped), **facts)
         try:
-            options = (Option("yes", (decode_change(change.encode()).encode(),)),)
+            decode_change(change.encode())
         except PeerFault as fault:
             raise InvalidInput("the ledger would refuse this link", why=str(fault), code="bad_field") from None
+        if await ledger.client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
+            change = with_guard(change, terms)
+        options = (Option("yes", (change.encode(),)),)
         proposal = Propose(await _account(ledger, by), os.urandom(16), f"Link to {name}", options)
         (await _send(ledger, [proposal])).check()
         return await _proposal_after_sending(ledger, proposal.id)
