@@ -7,6 +7,7 @@ import pytest
 
 from p2pledger import LightClient, P2PLedgerError, sync
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.names import fetch_rows
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.lookalikes import NameKind
@@ -96,6 +97,9 @@ async def test_neither_rows_nor_proofs_of_absence_lead_to_an_investor(network):
                     await request
                 assert refused.value.code == "not_entitled"
             assert (await client.rows(table, after=(int.from_bytes(key) - 2).to_bytes(32), limit=1)).lines == ()
+        for known_bytes, count in ((7, 0), (8, 1)):
+            found = await fetch_rows(client, int(Table.PARTIES), [account[:known_bytes]])
+            assert len(found) == count or account[7] == 0
         assert await LightClient(network.genesis).account(client, SEGREGATED) == account
 
 

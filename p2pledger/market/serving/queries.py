@@ -45,6 +45,7 @@ from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.responses import queries as answers
+from p2pledger.primitives.responses.identifiers import UNGUESSABLE_DIGITS
 from p2pledger.primitives.schema.forms import schema_history_of
 
 _PAGE: Final = 1_000
@@ -271,12 +272,19 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
 
 
 def _named_party_row(state: State, table: int, fields: Fields, reader: Reader) -> answers.RowsAnswer:
-    """Answer a reader that may not list the parties. It gets the row whose key is the cursor plus one, and no other."""
+    """Answer a reader that may not list the parties. It gets the row whose key is the cursor plus one, and no other.
+
+    With a limit of 2, a member gets the parties that share that key's first 16 digits, as for a program's address.
+    """
     width = KEY_WIDTHS[table]
     after, limit = _after(fields, width), fields.integer("limit", most=_PAGE)
-    if limit != 1 or after == b"\xff" * width:
+    is_prefix = limit == 2 and table == Table.PARTIES and not reader.is_guest
+    if not (limit == 1 or is_prefix) or after == b"\xff" * width:
         raise reader.refusal("the list of parties")
     key = (int.from_bytes(after) + 1 if after else 0).to_bytes(width)
+    if is_prefix:
+        found = state.final_version.scan(table, key[: UNGUESSABLE_DIGITS // 2], after, limit)
+        return answers.RowsAnswer(state.final_height, tuple(found))
     data = state.final_version.get(table, key)
     if data is not None and table == Table.PARTIES:
         data = reader.party_entry(key, Party.decode(data)).encode()

@@ -82,7 +82,7 @@ async def test_lookups_agree_with_the_whole_directory(tmp_path, views, closed):
             closing = await decision(operator, [*map(people.account, keepers)], closed=True)
             (await operator.transact(closing, people.account("CSDC"), [*map(people.keypair, keepers)])).check()
         ledger = await cluster.ledger("broker-1")
-        whole = await ledger.names(fresh=True)
+        whole = await (await cluster.ledger("CSDC")).names(fresh=True)  # It is the sponsor of all investors.
         assert views.pop("directory")
 
         async def resolvers(key):

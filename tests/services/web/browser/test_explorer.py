@@ -9,6 +9,7 @@ from p2pledger.market.catalogue import FEATURES
 from p2pledger.services.web.app import STATIC
 from p2pledger.sync import Cluster
 from tests.services.web.browser.conftest import Page
+from tests.services.web.conftest import bearer, keypair
 from tests.services.web.market import BOND, CASH, FUND, MARKUP, SHARE
 from tests.sizes import sized
 
@@ -275,3 +276,13 @@ def test_a_page_warns_while_its_responses_are_marked_stale(page: Page) -> None:
     page.go("?members")
     page.until(is_shown)
     assert "may be out of date" in page.text(".stale")
+
+
+def test_a_link_signs_in_and_its_token_leaves_the_address(page: Page, cluster: Cluster, explorer) -> None:
+    token = bearer(explorer, keypair(cluster, "broker-1"), "broker-1")["Authorization"].removeprefix("Bearer ")
+    page.open(f"#token={token}")
+    try:
+        assert "broker-1" in page.text(".frame")
+        assert page.run("return location.href") == f"{explorer.address}/"
+    finally:
+        page.run("sessionStorage.clear()")
