@@ -51,6 +51,8 @@ _RECURRING: Final = (
     forms.Switch,
     forms.TimeMs,
 )
+_RATIO_FIELDS: Final = ("kind", "amount", "per")
+"""The terms of a corporate action that decide whether it makes fractions."""
 _NO_NAMES: Final = Names()
 _COMPOUND: Final = (forms.ListOf, forms.Record, forms.Row)
 _ACCOUNT_PREFIX: Final = re.compile(r"\s*[0-9a-fA-F]{4,63}\s*")
@@ -107,9 +109,8 @@ def parse_with_kept(
 ) -> Any:
     """Build an operation or a governance change. ``kept`` has parsed values, which replace omitted fields' defaults."""
     form, context = forms.schema_of(kind), _Context(names, names.say)
-    values = (
-        {field.name: salt for field in form if salt and isinstance(field, forms.Salt)} | defaults_of(kind) | {**kept}
-    )
+    salts = {field.name: salt for field in form if salt and isinstance(field, forms.Salt)}
+    values = {**salts, **defaults_of(kind), **kept}
     require_known_fields(tuple(fields), [field.name for field in form])
     for field in form:
         if field.name not in fields and field.name not in values:
@@ -122,6 +123,8 @@ def parse_with_kept(
     record = kind(**values)
     if isinstance(record, Operation):
         _require_decodable(record)
+        if not kept or not fields.keys().isdisjoint(_RATIO_FIELDS):  # A kept rounding was chosen for the kept ratio.
+            require_fraction_terms(record, fields, names.decimals)
     return record
 
 

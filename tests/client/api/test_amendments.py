@@ -13,7 +13,7 @@ from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.primitives.chain.transactions import Issue, all_operations
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import changes
-from p2pledger.primitives.market.actions import AnnounceAction
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import JoinMarket
@@ -203,6 +203,14 @@ def test_first_terms_need_their_required_fields():
 def test_an_amount_is_not_kept_in_another_money():
     with pytest.raises(InvalidInput, match="cannot keep amount"):
         amend(with_record(AnnounceAction), replace(CASE_OF[AnnounceAction].first, money=OTHER_CASH), "money")
+
+
+def test_a_new_ratio_of_rights_needs_its_rounding():
+    world = with_record(AnnounceAction)
+    rights = replace(CASE_OF[AnnounceAction].first, kind=ActionKind.RIGHTS, amount=905)
+    with pytest.raises(InvalidInput, match="rounding is missing"):
+        amend(world, rights, "kind", "amount")
+    assert without_guard(amend(world, rights, "kind", "amount", "rounding")) == rights
 
 
 def test_an_expired_claim_is_not_renewed_for_ever():
