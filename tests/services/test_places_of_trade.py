@@ -170,7 +170,7 @@ async def test_a_repeated_own_reference_is_advised_to_correct_the_side(cluster, 
         await enter(seller, "S-1", 7)
         refused = await enter(seller, "S-1", 8)
     assert (refused.code, "instruction correct" in refused.talk, "--salt" in refused.talk) == (1, True, False)
-    assert "it follows from the own reference" in " ".join(p2pledger("instruction", "enter", "--help").data.split())
+    assert "follows from the own reference" in " ".join(p2pledger("instruction", "enter", "--help").data.split())
 
 
 @pytest.mark.slow

@@ -65,7 +65,7 @@ async def by_import(t, office, folder):
     # A net amount shows the notation without any setting.
     nets = [folder / f"{each}.csv" for at, each in enumerate(references) if at % 4 > 1]
     report = await import_market(nets, office.directory, format=Format(".", defaults=defaults))
-    assert report.check().tables["trades"].present == 12
+    assert (report.problems, report.tables["trades"].present) == ((), 12)
     return references
 
 

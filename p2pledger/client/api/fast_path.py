@@ -190,6 +190,13 @@ class FastPath:
     async def _complete_sides(
         self, calls: Sequence[PlainCall], prepared: list[PreparedCall | None], defaults: SideDefaults
     ) -> None:
+        instructions = [
+            (built.operations[at], fields)
+            for call, built in zip(calls, prepared, strict=True)
+            for at, (name, fields) in enumerate(call)
+            if name == "instruct" and built
+        ]
+        await defaults.read_entries(self._client, instructions)
         for number, (call, built) in enumerate(zip(calls, prepared, strict=True)):
             try:
                 for at, (name, fields) in enumerate(call):

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.market.calendars import CashTolerance
     from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
-    from p2pledger.primitives.responses.matching import DefaultCalendar, OwnSides, SideStatus
+    from p2pledger.primitives.responses.matching import DefaultCalendar, InstructionEntry, OwnSides, SideStatus
     from p2pledger.primitives.schema.forms import Operation
 
 PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
@@ -47,13 +47,30 @@ class SideDefaults:
 
     _assets: dict[bytes, DefaultCalendar] = field(default_factory=dict)
     _tolerances: dict[str, list[CashTolerance]] = field(default_factory=lambda: {"": []})
+    _entries: dict[Instruct, InstructionEntry] = field(default_factory=dict)
+
+    async def read_entries(self, client: Queries, parsed: Iterable[tuple[Operation, Mapping[str, Any]]]) -> None:
+        """Read for many instructions at once what ``apply`` would read of their earlier entries."""
+        if instructions := [cast("Instruct", operation) for operation, fields in parsed if _has_entries(fields)]:
+            from p2pledger.client.api.repeats import fetch_entries
+
+            self._entries = dict(zip(instructions, await fetch_entries(client, instructions), strict=True))
+
+    async def _as_next_entry(self, client: Queries, instruction: Instruct) -> Instruct:
+        from p2pledger.client.api.repeats import as_next_entry, fetch_entries
+
+        entry = self._entries.pop(instruction, None) or (await fetch_entries(client, [instruction]))[0]
+        return await as_next_entry(client, instruction, entry)
 
     async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
         """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference.
 
-        Raises InvalidInput ``not_in_force`` for a place of trade that the ledger's rules do not know.
+        An instruction with only a common reference gets the salt of its next entry. Raises InvalidInput
+        ``identifier_used``, or ``not_in_force`` for a place of trade that the ledger's rules do not know.
         """
         await require_places_in_force(client, operation)
+        if type(operation).__name__ == "Instruct" and _has_entries(fields):
+            return await self._as_next_entry(client, cast("Instruct", operation))
         if not fields.get("own_reference") or None not in (fields.get("calendar"), fields.get("tolerance")):
             return operation
         from p2pledger.primitives.market.instructions import Instruct, Origin
@@ -113,6 +130,11 @@ class SideDefaults:
                 lines = ()
             self._tolerances[calendar] = [CashTolerance(line.asset, line.amount) for line in lines]
         return self._tolerances[calendar]
+
+
+def _has_entries(fields: Mapping[str, Any]) -> bool:
+    """Return whether an instruction's salt follows from its common reference and terms."""
+    return bool(fields.get("reference")) and not fields.get("own_reference") and "salt" not in fields
 
 
 def names_booking(operation: str, fields: Mapping[str, Any]) -> bool:

@@ -122,15 +122,17 @@ class Instruct(Operation):
     by: Account
     """The sender: a party to the trade, or its venue."""
     salt: Salt
-    """With the sender, it gives the identifier. If omitted, it follows from the own reference, or is random without
-    one. Omit it beside an own reference: other terms under another salt are a second instruction.
+    """With the sender, it gives the identifier. Omit it, so that a repeat is refused: it then follows from the own
+    reference, or else from the common reference and the terms. Without a reference it is random.
     """
     origin: Origin
     """Whether a party or a venue sends the instruction. A venue's instruction is already matched."""
     counterparty: Annotated[Account, OPTIONAL]
     """The party that must agree, by a matching instruction or an affirmation. If omitted, all deliverers must agree."""
     reference: Annotated[str, within(0, 35)]
-    """The common reference of the trade. If both sides give one, they must be equal to match."""
+    """The common reference of the trade. If both sides give one, they must be equal to match. Without an own
+    reference, a repeat with the same dates and legs is refused.
+    """
     trade_day: Day
     """The trade date."""
     settle_day: Day

@@ -254,7 +254,9 @@ class EnterTradingOrder(Operation):
     self_trade: SelfTradePolicy = SelfTradePolicy.CANCEL_INCOMING
     """Which order is cancelled if this order would match an older one of the same party."""
     reference: Annotated[str, within(0, MAX_REFERENCE_BYTES)] = ""
-    """The trader's own reference, such as a ClOrdID."""
+    """The trader's own reference, such as a ClOrdID. A new order that repeats it with the same book, side, quantity
+    and price is refused, until the end of the UTC day after the first one's end.
+    """
     account: Annotated[Account, OPTIONAL] = b""
     """The account that trades, if the venue signs for it."""
     replaces: Annotated[Reference, OPTIONAL] = b""

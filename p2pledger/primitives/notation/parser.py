@@ -83,7 +83,7 @@ _AssetFinder: TypeAlias = Callable[[dict[str, Any], Names], bytes]
 
 
 def parse_operation(name: str, fields: Mapping[str, PlainValue], names: Names, salt: bytes = b"") -> Operation:
-    """Build the named operation from these fields. ``salt`` (16 bytes) fills any salt field that is not given."""
+    """Build the named operation from these fields. ``salt`` (16 bytes) fills a salt that no reference gives."""
     return _parse_operation(name, fields, _Context(names, names.say), salt)
 
 
@@ -161,6 +161,10 @@ def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Cont
         raise
     if not context.is_decodable or len(salt) not in (0, forms.Salt.width):
         _require_decodable(operation)
+    if salt and fields.get("reference") and "salt" not in fields and hasattr(operation, "salt"):
+        from p2pledger.primitives.market.repeats import with_derived_salt  # A transfer loads no market schemas.
+
+        return with_derived_salt(operation)
     return operation
 
 

@@ -12,6 +12,13 @@ MAX_ANSWERED_SIDES: Final = 256
 
 IN_DOUBT: Final = "it equals a trade that may be the same"
 """The ``rule`` of a side or a venue's report that waits until the firms say whether it repeats that trade."""
+SUPERSEDED: Final = "its sender affirmed the counterparty's terms instead"
+ALLOCATED: Final = "replaced by its allocations"
+NOVATED: Final = "replaced by trades with the central counterparty"
+BOOKED_BY_FIRMS: Final = "replaced by the firms' own trade"
+"""The ``rule`` of an allocation that its firms had matched before it was made."""
+SUCCEEDED: Final = (SUPERSEDED, ALLOCATED, NOVATED, BOOKED_BY_FIRMS)
+"""The rules of a cancelled instruction whose trade goes on in other instructions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +122,26 @@ class SideStatus:
     sender: bytes
     participant: bytes
     links: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class InstructionEntry:
+    """The first entry of an instruction's reference and terms that is not known to be cancelled.
+
+    ``status`` is ``new``; ``entered`` or ``retired``, as ``instruction``; or ``entered_otherwise``, if ``instruction``
+    has the same reference and terms under another salt.
+    """
+
+    number: int
+    status: str
+    instruction: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class InstructionEntries:
+    """One line for each instruction of the query."""
+
+    lines: tuple[InstructionEntry, ...]
 
 
 @dataclass(frozen=True, slots=True)

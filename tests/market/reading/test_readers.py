@@ -245,6 +245,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "affirmation": (waiting.id, ALICE, "A-1", "", b""),
         "side_status": (trade.id,),
         "place_of_trade": (trade.id,),
+        "instruction_entries": ((encode(replace(trade, reference="T", own_reference="").values()),),),
         "side_answers": ((encode(replace(trade, salt=bytes(16), own_reference="A-2").values()),),),
         "open_trades": (ALICE, "", b"", 100),
         "rivals": ((trade.id,),),

@@ -19,6 +19,7 @@ from p2pledger.market.reading import budget
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.calendars import SetCalendar
+from p2pledger.primitives.market.instructions import Instruct, Origin
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.responses.pages import merge_pages
 from p2pledger.primitives.responses.views import unpack
@@ -47,6 +48,7 @@ SINGLE = {
     "instruction_charges "
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
     "one payment, by at most 192 offers": "route",
+    "the instructions in the question": "instruction_entries",
     "one own reference": "affirmation own_sides",
     "one instruction's place of trade, or one asset's venues": "place_of_trade venue_names",
     "one offering or campaign": "campaign offering",
@@ -78,6 +80,9 @@ def ask(name, world=None, **given):
     values = {**market()[1], "after": 0 if name == "proposals" else b"", **market()[1].get(f"{name}()", {}), **given}
     if name == "amended_terms":
         values |= {"is_change": False, "code": SetCalendar.code, "key": encode(("TARGET",))}
+    if name == "instruction_entries":
+        instruction = Instruct(bytes(32), bytes(16), Origin.PARTY, b"", "T", 1, 1, "", 0, 1, ())
+        values["operations"] = (encode(instruction.values()),)
     if name == "expected_terms":
         values["operation"] = encode(TakeOffer(bytes(32), bytes(32), 1).values())
     world, arguments = world or market()[0], tuple(values.get(field.name, b"") for field in ARGUMENTS[name])

@@ -214,6 +214,7 @@ class _Year:
             "repo": self.business.last_repo,
             "operation": Transfer.code,
             "operations": (encode(transfer.values()),),
+            "instruction_entries.operations": (encode(replace(new_side, reference="T", own_reference="").values()),),
             "side_answers.operations": (encode(new_side.values()),),
             **dict.fromkeys(("program_simulation.operation", "program_trace.operation"), encode(transfer.values())),
             "payer": party,

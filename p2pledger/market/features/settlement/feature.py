@@ -69,6 +69,7 @@ from p2pledger.market.features.settlement.views import instruction_views as view
 from p2pledger.market.features.settlement.views.affirming import affirmation
 from p2pledger.market.features.settlement.views.answers import SIDES, side_answers
 from p2pledger.market.features.settlement.views.causes import CAUSES
+from p2pledger.market.features.settlement.views.entries import instruction_entries
 from p2pledger.market.features.settlement.views.own_references import own_sides
 from p2pledger.market.features.settlement.views.places import place_of_trade, venue_names
 from p2pledger.market.features.settlement.views.sides import side_status
@@ -135,6 +136,7 @@ SETTLEMENT: Final = Feature(
         View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
         View("side_status", side_status, _INSTRUCTION, Tells.OWN),
         View("side_answers", side_answers, (SIDES,), Tells.OWN),
+        View("instruction_entries", instruction_entries, (SIDES,), Tells.OWN),
         View("place_of_trade", place_of_trade, _INSTRUCTION, Tells.OWN),
         View("venue_names", venue_names, (AssetName("asset"),), Tells.PUBLIC),
         View("own_sides", own_sides, _BOOKING, Tells.OWN),

@@ -39,6 +39,10 @@ from p2pledger.primitives.market.instructions import (
     Origin,
 )
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import ALLOCATED as ALLOCATED
+from p2pledger.primitives.responses.matching import BOOKED_BY_FIRMS as BOOKED_BY_FIRMS
+from p2pledger.primitives.responses.matching import NOVATED as NOVATED
+from p2pledger.primitives.responses.matching import SUPERSEDED as SUPERSEDED
 from p2pledger.primitives.schema.forms import since
 
 __all__ = [
@@ -79,9 +83,6 @@ RULES_VERSION: Final = 1
 """The version of the settlement rules. An instruction keeps the version under which it was locked."""
 EXPIRY_BUSINESS_DAYS: Final = 20
 """The number of business days after the settlement date on which settlement is retried."""
-SUPERSEDED: Final = "its sender affirmed the counterparty's terms instead"
-ALLOCATED: Final = "replaced by its allocations"
-NOVATED: Final = "replaced by trades with the central counterparty"
 REPLACED: Final = (ALLOCATED, NOVATED)
 """The rules of a cancelled instruction whose successors can still settle."""
 MAX_UNMATCHED_DAYS: Final = 90
@@ -98,8 +99,6 @@ TOO_MANY_SIDES: Final = "too many sides have its reference"
 MATCH_REFUSED: Final = "waits: "
 """The beginning of the ``rule`` of a side whose counterpart waits too, as when a limit has no room."""
 BEING_REGISTERED: Final = "accounts of its firms are being registered"
-BOOKED_BY_FIRMS: Final = "replaced by the firms' own trade"
-"""The ``rule`` of an allocation that its firms had matched before it was made."""
 
 
 class Processing(IntEnum):

@@ -48,12 +48,14 @@ from p2pledger.client.api.executions import Executions
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.client.api.own_sides import correction_if_rejected, fetch_side_status
 from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.repeats import as_next_entry, fetch_entries
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.instructions import Cancel
+from p2pledger.primitives.market.instructions import Cancel, Instruct
+from p2pledger.primitives.market.repeats import entry_salt, is_named_by_terms
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import TradingOrderLine
@@ -75,7 +77,7 @@ from p2pledger.services.fix.gateway.records import unpacked
 from p2pledger.services.fix.gateway.reports import acceptance, refusal_by_ledger
 from p2pledger.services.fix.gateway.rows import Order, Request, State
 from p2pledger.services.fix.gateway.tenant import Tenant
-from p2pledger.services.fix.message import Reject
+from p2pledger.services.fix.message import Message, Reject
 from p2pledger.services.fix.tags import Tag
 
 MAX_ROUND: Final = 512
@@ -262,7 +264,7 @@ class Rounds:
                 if request.chain:
                     return await self._correction(request)
                 salt = salt_of(request.session, request.kind, request.reference)
-                made = await instruction(market, self._config, message, salt)
+                made = await self._without_repeat(await instruction(market, self._config, message, salt), message)
                 request.account, request.record = made.by, made.id
                 return made
             if request.chain:
@@ -306,6 +308,23 @@ class Rounds:
             await self._require_no_original(request, entered)
         request.record = entered.id
         return entered
+
+    async def _without_repeat(self, made: Instruct, report: Message) -> Instruct:
+        """Refuse a report that repeats an instruction with its reference and terms, from any session or interface.
+
+        A report with a TrdMatchID gets the salt of its terms, so that the ledger also refuses a concurrent repeat.
+        A firm's side needs neither, since it has an own reference.
+        """
+        if not is_named_by_terms(made):
+            return made
+        [entry] = await fetch_entries(self._market.client, [made])
+        if entry.status in ("entered", "entered_otherwise"):
+            raise Refusal(Cause.DUPLICATE, f"the ledger has this trade, as instruction {entry.instruction.hex()[:16]}")
+        if Tag.TrdMatchID not in report and entry.status == "new":
+            return made
+        if report.header.flag(Tag.PossDupFlag) or report.header.flag(Tag.PossResend):
+            return replace(made, salt=entry_salt(made))  # Its original may be the one that was cancelled.
+        return await as_next_entry(self._market.client, made, entry)
 
     async def _correction(self, request: Request) -> Operation:
         """Build the correction of a side that is rejected or in doubt, from a later report with its TradeReportID."""

@@ -58,7 +58,7 @@ async def test_each_firm_has_its_own_identifiers_orders_and_answers(site, monkey
         await hub.expect("AR", "no trade T", TrdRptStatus=1)
         hub.allocate("J", block, {"broker-1": 100}, header=SOUTH, Symbol=SHARE)
         await hub.expect("P", "another firm", AllocStatus=1)
-        hub.trade("T", *sides, header=SOUTH)
+        hub.trade("T", *sides, header=SOUTH, LastQty=200)
         assert (await hub.expect("AR", TrdRptStatus=0))[Tag.ExecID] != block
 
 

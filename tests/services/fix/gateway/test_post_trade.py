@@ -25,13 +25,13 @@ async def test_a_venue_reports_a_trade(site, version):
     tenant = site.tenant(VENUE, both, assets=[BOND])
     async with site.gateway(tenant), site.trader("BACK", version=version) as back:
         holdings = await site.ledger.holdings("broker-1")
-        back.trade("NOW", BUYER, SELLER, SettlType=1)
+        back.trade("NOW", BUYER, SELLER, TrdMatchID=version, SettlType=1)
         answer = await back.expect("AR", "accepted, matched", TradeReportID="NOW", TrdRptStatus=0, ExecType="F")
         identifier = bytes.fromhex(answer[Tag.ExecID])
         await site.ledger.do("settle", instruction=identifier, by=VENUE)
         assert (await site.ledger.holdings("broker-1"))[SHARE] == holdings[SHARE] + 100
         assert [leg.amount for leg in (await instruction(site, identifier)).legs] == [100, 102_500]
-        back.trade("NOW", BUYER, SELLER, SettlType=1, header={"PossResend": "Y"})
+        back.trade("NOW", BUYER, SELLER, TrdMatchID=version, SettlType=1, header={"PossResend": "Y"})
         await back.expect("AR", TrdRptStatus=0, ExecID=answer[Tag.ExecID])
         back.trade("NOW", BUYER, SELLER)
         await back.expect("AR", "used before", TrdRptStatus=1)
@@ -40,7 +40,9 @@ async def test_a_venue_reports_a_trade(site, version):
 
         bond = {"Symbol": None, "SecurityID": BOND[:12], "SecurityIDSource": 4, "PriceType": 1, "LastPx": "99.125"}
         amounts = {"AccruedInterestAmt": "1.07", "NetMoney": "100.20"}
-        back.trade("BOND", BUYER | amounts, SELLER, SettlDate=back.today + timedelta(days=5), **bond)
+        back.trade(
+            "BOND", BUYER | amounts, SELLER, SettlDate=back.today + timedelta(days=5), TrdMatchID=version, **bond
+        )
         back.trade("UNDO", BUYER, TradeReportTransType=1, TradeReportRefID="BOND")
         answer = await back.expect("AR", TradeReportID="BOND", TrdRptStatus=0)
         found = await instruction(site, bytes.fromhex(answer[Tag.ExecID]))
@@ -185,3 +187,23 @@ async def test_trades_and_an_allocation_settle_in_a_netting_cycle(tmp_path):
         assert (cycle.entered, cycle.settled, cycle.removed) == (3, 3, 0)
         assert {(await instruction(site, bytes.fromhex(each))).line.settlement for each in ring} == {"settled"}
         assert (await ledger.holdings("broker-1"), (await ledger.holdings(fund))[SHARE]) == (before, 100)
+
+
+async def test_a_venue_cannot_report_a_trade_twice(site):
+    accounts = ["broker-1", "broker-2"]
+    sessions = (session(name, accounts, ["trade_capture"], "5.0SP2", require_face_value=False) for name in "AB")
+    async with (
+        site.gateway(site.tenant(VENUE, *sessions)),
+        site.trader("A", version="5.0SP2") as one,
+        site.trader("B", version="5.0SP2") as other,
+    ):
+        for report, match in ("1", "M-1"), ("2", "M-1"), ("3", "M-2"):  # The first two travel together.
+            one.trade(report, BUYER, SELLER, TrdMatchID=match)
+        answers = [await one.expect("AR") for _ in range(3)]
+        assert {each[Tag.TradeReportID]: each[Tag.TrdRptStatus] for each in answers} == {"1": "0", "2": "1", "3": "0"}
+        other.trade("4", BUYER, SELLER, TrdMatchID="M-2")
+        await other.expect("AR", "the ledger has this trade", TrdRptStatus=1)
+        one.trade("5", BUYER, SELLER)
+        await one.expect("AR", TrdRptStatus=0)
+        other.trade("5", BUYER, SELLER)
+        await other.expect("AR", "the ledger has this trade", TrdRptStatus=1)

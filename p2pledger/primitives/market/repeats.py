@@ -1,0 +1,72 @@
+"""The salts by which the ledger refuses the repeat of an instruction or a trading order that has a reference.
+
+The ledger refuses a used identifier, and an identifier follows from the sender and the salt. So a salt that follows
+from the reference and the terms makes a repeat fail with ``identifier_used``, under every rules version, whichever
+process sends it, and for the duplicate window after its record has retired. These salts must never change.
+
+A cancelled instruction keeps its identifier, so each *entry* of the same terms has a number. The view
+``instruction_entries`` finds the first number whose instruction was not cancelled.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Final, TypeGuard
+
+from p2pledger.primitives.codec import Value, encode
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.trading import EnterTradingOrder
+from p2pledger.primitives.names import asset_text, is_valid_isin
+from p2pledger.primitives.schema.forms import Operation
+
+MAX_ENTRIES: Final = 64
+"""How often the same instruction can be cancelled and entered again."""
+
+
+def with_derived_salt(operation: Operation) -> Operation:
+    """Return an instruction or a new trading order with the salt of its reference and terms; others unchanged."""
+    if is_named_by_terms(operation):
+        return replace(operation, salt=entry_salt(operation))
+    if isinstance(operation, EnterTradingOrder) and operation.reference and not operation.replaces:
+        return replace(operation, salt=_order_salt(operation))
+    return operation
+
+
+def is_named_by_terms(operation: Operation) -> TypeGuard[Instruct]:
+    """Return whether an operation is an instruction with a common reference only. An own reference has its own salt."""
+    return isinstance(operation, Instruct) and bool(operation.reference) and not operation.own_reference
+
+
+def entry_salt(instruction: Instruct, number: int = 0) -> bytes:
+    """Return the salt of an instruction's entry. It covers the reference, the dates and the legs in any order.
+
+    It omits the amounts of fees. A closed network hides them from other participants, who see the identifier and could
+    try amounts against it.
+    """
+    fees = _possible_fees(instruction)
+    legs = sorted((leg.giver, leg.taker, leg.asset, 0 if leg in fees else leg.amount) for leg in instruction.legs)
+    days = instruction.trade_day, instruction.settle_day
+    return _salt_of("instruction", instruction.reference, *days, tuple(legs), number)
+
+
+def _possible_fees(instruction: Instruct) -> set[Leg]:
+    """Return the payments to or from the venue, and those that get nothing in return, unless all legs are such."""
+    venue = instruction.by if instruction.origin is Origin.VENUE else b""
+    routes = {(leg.giver, leg.taker) for leg in instruction.legs}
+    fees = {
+        leg
+        for leg in instruction.legs
+        if (venue in (leg.giver, leg.taker) or (leg.taker, leg.giver) not in routes)
+        and not is_valid_isin(asset_text(leg.asset).partition("@")[0])
+    }
+    return set() if fees.issuperset(instruction.legs) else fees
+
+
+def _order_salt(order: EnterTradingOrder) -> bytes:
+    """The expiry does not count, since a repeated call computes it anew from a duration."""
+    return _salt_of("order", order.reference, order.account, order.book, int(order.side), order.quantity, order.price)
+
+
+def _salt_of(*terms: Value) -> bytes:
+    return sha256(b"p2pledger repeat\0" + encode(terms)).digest()[:16]

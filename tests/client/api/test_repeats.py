@@ -1,0 +1,153 @@
+"""An instruction or order that is sent again with the same reference and terms enters once."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from p2pledger import InvalidInput, Reason, sync
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.repeats import entry_salt
+from p2pledger.primitives.names import asset_id
+from tests.cli.conftest import p2pledger as p2pledger
+
+SELLER, BUYER, VENUE, BOND, CASH = "broker-1", "broker-2", "EXCHANGE", "CND100000017@CSDC", "CNY@ICBC"
+RETENTION = {"retention_days": 1, "duplicate_window_days": 30}
+
+
+class Market:
+    def __init__(self, cluster):
+        self.cluster, self.ledger, self.today = cluster, cluster.ledger(), datetime.now(UTC).date()
+        self.ledger.do("set_venue", by="CSDC", asset=BOND, venue=VENUE, on=True).check()
+        for party in (SELLER, BUYER):
+            self.ledger.do("authorise_venue", account=party, venue=VENUE, on=True).check()
+        self.opening = self.ledger.holdings(BUYER)[BOND]
+
+    def fields(self, by, reference, quantity=1, amount=10, days=2, **more):
+        legs = [f"{SELLER},{BUYER},{BOND},{quantity}", f"{BUYER},{SELLER},{CASH},{amount}"]
+        sender = {"origin": "venue"} if by == VENUE else {"counterparty": BUYER if by == SELLER else SELLER}
+        dates = {"trade_day": str(self.today), "settle_day": str(self.today + timedelta(days))}
+        return {"by": by, "reference": reference, "legs": legs, **sender, **dates, **more}
+
+    def enter(self, by, reference, *terms, **more):
+        return self.ledger.do("instruct", **self.fields(by, reference, *terms, **more))
+
+    def assert_repeat(self, by, reference, *terms, **more):
+        assert self.enter(by, reference, *terms, **more).reason is Reason.IDENTIFIER_USED
+
+    def delivered(self, days=3):
+        self.cluster.advance(timedelta(days))
+        for _ in range(3):
+            self.ledger.transfer(BUYER, SELLER, CASH, "0.01").check()
+        return self.ledger.holdings(BUYER)[BOND] - self.opening
+
+
+@pytest.fixture
+def market(request):
+    members = [MemberPlan(VENUE, ("venue",))]
+    with sync.Cluster(1, seed=7, processes=False, members=members, **getattr(request, "param", {})) as cluster:
+        yield Market(cluster)
+
+
+@pytest.mark.parametrize("market", [{}, pytest.param({"rules": 9}, marks=pytest.mark.slow)], indirect=True)
+def test_a_job_that_runs_again_settles_nothing_more(market):
+    job = (VENUE, "V", 1), (SELLER, "T", 2), (BUYER, "T", 2)
+    for each in job:
+        market.enter(*each).check()
+        market.assert_repeat(*each)
+    market.assert_repeat(VENUE, "V", legs=market.fields(VENUE, "V")["legs"][::-1], tolerance="0.05")
+    assert market.delivered() == 3
+    for each in job[1:]:
+        market.assert_repeat(*each)
+
+
+def test_equal_fills_with_other_references_or_none_are_separate(market):
+    fills = [("A", 1, 10), ("B", 1, 10), (None, 1, 10), (None, 1, 10), ("A", 1, 11), ("A", 2, 10), ("A", 1, 10)]
+    outcomes = market.ledger.each_of([("instruct", market.fields(VENUE, *each)) for each in fills])
+    assert sorted(each.code for each in outcomes) == [Reason.OK] * 6 + [Reason.IDENTIFIER_USED]
+    assert market.delivered() == 7
+
+
+def test_a_cancelled_instruction_enters_again_and_that_entry_once(market):
+    made = set()
+    for cancellers in ([SELLER], [SELLER, BUYER], [BUYER]):  # Withdrawn, cancelled after its match, and rejected.
+        made.add(side := market.enter(SELLER, "T").check().made)
+        if len(cancellers) == 2:
+            market.enter(BUYER, "T").check()
+        for by in cancellers:
+            market.assert_repeat(SELLER, "T")
+            market.ledger.do("cancel", instruction=side, by=by).check()
+    for by in (SELLER, BUYER):
+        made.add(market.enter(by, "T").check().made)
+        market.assert_repeat(by, "T")
+    assert (len(made), market.delivered()) == (5, 1)
+
+
+def test_a_trade_that_has_settled_in_part_is_not_entered_again(market):
+    ledger = market.ledger
+    for party in (SELLER, BUYER):
+        ledger.do("allow_partial", account=party, on=True).check()
+    trade = market.enter(SELLER, "T", 10, 100, 0).check().made
+    market.enter(BUYER, "T", 10, 100, 0).check()
+    ledger.do("settle_part", instruction=trade, by=SELLER, asset=BOND, quantity=4).check()
+    for party in (SELLER, BUYER):
+        ledger.do("cancel", instruction=trade, by=party).check()
+    for party in (SELLER, BUYER):
+        market.assert_repeat(party, "T", 10, 100, 0)
+
+
+def test_a_repeat_under_another_salt_is_refused_by_the_client(market):
+    market.enter(VENUE, "V", salt="07" * 16).check()
+    side = market.enter(SELLER, "T", 2, 21).check().made
+    market.ledger.do("correct_instruction", instruction=side, by=SELLER, legs=market.fields(SELLER, "T", 2, 20)["legs"])
+    market.assert_repeat(SELLER, "T", 2, 21)
+    for repeat in (VENUE, "V"), (SELLER, "T", 2, 20):
+        with pytest.raises(InvalidInput, match="was entered before") as refusal:
+            market.enter(*repeat)
+        assert refusal.value.code == "identifier_used"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("market", [{"overrides": RETENTION, "index": x} for x in (False, True)], indirect=True)
+def test_a_repeat_is_known_after_retirement(market, request):
+    for reference in ("AGAIN", "CANCELLED"):
+        side = market.enter(SELLER, reference, 2).check().made
+        market.ledger.do("cancel", instruction=side, by=SELLER).check()
+    job = (VENUE, "V", 1), (SELLER, "AGAIN", 2), (BUYER, "AGAIN", 2)
+    for each in job:
+        market.enter(*each).check()
+    assert [market.delivered() for _ in range(3)] == [3] * 3
+    assert not market.ledger.client.instructions().statement.lines
+    for each in job:
+        market.assert_repeat(*each)
+    assert market.enter(SELLER, "CANCELLED", 2).ok == request.node.callspec.params["market"]["index"]
+    market.assert_repeat(SELLER, "CANCELLED", 2)
+
+
+def test_the_command_reports_a_repeat(market, p2pledger):
+    fields = market.fields(VENUE, "V")
+    options = [word for name, value in fields.items() for word in (f"--{name.replace('_', '-')}", value)]
+    options = ["; ".join(each) if isinstance(each, list) else each for each in options]
+    first, second = (p2pledger("instruction", "enter", *options, "-d", market.cluster.directory) for _ in range(2))
+    assert (first.code, second.code, "It was entered before" in second.talk) == (0, 1, True)
+    market.assert_repeat(VENUE, "V")
+
+
+def test_an_order_with_a_reference_enters_once(market):
+    ledger = market.ledger
+    ledger.do("set_book", venue=VENUE, symbol="B", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    ledger.do("set_book_phase", book="B", phase="continuous").check()
+    references = "S-1", "S-1", "S-2", None, None
+    outcomes = [ledger.sell(SELLER, "B", 5, price="10", reference=each, expires_ms="1h") for each in references]
+    assert [each.code for each in outcomes] == [Reason.OK, Reason.IDENTIFIER_USED, *[Reason.OK] * 3]
+
+
+def test_the_salt_is_fixed_and_does_not_betray_a_fee():
+    seller, buyer, venue, cash = b"s" * 32, b"b" * 32, b"v" * 32, asset_id(CASH)
+
+    def salt(price, fee):
+        legs = Leg(seller, buyer, asset_id(BOND), 5), Leg(buyer, seller, cash, price), Leg(buyer, venue, cash, fee)
+        return entry_salt(Instruct(venue, bytes(16), Origin.VENUE, b"", "V", 20_000, 20_002, "", 0, 3, legs))
+
+    assert salt(500, 1) == salt(500, 2) != salt(501, 1)
+    assert salt(500, 1).hex() == "d9f63f5efe37e59781dbad2e8866d8aa"
