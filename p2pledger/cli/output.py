@@ -24,6 +24,7 @@ from unicodedata import combining, east_asian_width
 from p2pledger.cli.layout import AFTER_REFUSAL, AFTER_USED_IDENTIFIER
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
+from p2pledger.cli.unfinished import current_command, running
 from p2pledger.client.api.references import TYPED_ARGUMENTS
 from p2pledger.primitives.chain.idempotency import require_key
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, leaf_exceptions
@@ -275,7 +276,8 @@ def command(function: Callable[..., Result]) -> Callable[..., Result]:
     @wraps(function)
     def run(*args: Any, **kwargs: Any) -> Result:
         token = TYPED_ARGUMENTS.set(kwargs)
-        with marking(kwargs):
+        cause: BaseException | None = None
+        with marking(kwargs), running(f"{function.__module__}.{function.__qualname__}", kwargs) as this_run:
             try:
                 for name, value in kwargs.items():
                     for item in value if isinstance(value, list) else (value,):
@@ -283,8 +285,10 @@ def command(function: Callable[..., Result]) -> Callable[..., Result]:
                 require_key(kwargs.get("once"))
                 return function(*args, **kwargs)
             except BaseException as error:
+                cause = root_cause(error)
                 _leave(error, as_json=bool(kwargs.get("as_json")))
             finally:
+                this_run.close(cause)
                 TYPED_ARGUMENTS.reset(token)
 
     return run
@@ -328,9 +332,10 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
     if os.environ.get("P2PLEDGER_DEBUG") and not isinstance(cause, SystemExit | KeyboardInterrupt):
         raise error
     if isinstance(cause, KeyboardInterrupt):
+        where, hint = current_command().describe_unfinished()
         if as_json:
-            emit_error("interrupted", "interrupted by Ctrl-C or SIGTERM")
-        say("interrupted")
+            emit_error("interrupted", "interrupted by Ctrl-C or SIGTERM", where, "", hint)
+        say(f"interrupted\n  where: {where}\n  next:  {hint}" if where else "interrupted")
         raise SystemExit(ExitCode.INTERRUPTED) from None
     if isinstance(cause, OSError) and (cause.filename is not None or cause.errno in _DISK_ERRORS):
         # The machine refused, and the user can do something about it.
@@ -346,12 +351,17 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
             code="not_text",
         )
     if isinstance(cause, P2PLedgerError):
+        if cause.exit_code in (ExitCode.UNREACHABLE, ExitCode.TIMEOUT):
+            where, hint = current_command().describe_unfinished()
+            cause.where, cause.hint = cause.where or where, cause.hint or hint
         if as_json:
             emit_error(cause.code, cause.what, cause.where, cause.why, cause.hint, **_rejection_fields(cause))
         say(f"error: {cause.what}")
         for label, text in (("where", cause.where), ("why", cause.why), ("next", cause.hint)):
             if text:
                 say(f"  {label + ':':<7}{text}")
+        if note := current_command().describe_interrupted():
+            say(note)
         raise SystemExit(_CODES.get(cause.code, cause.exit_code)) from None
     if isinstance(cause, BrokenPipeError):
         # Whoever read our output has had enough. The interpreter must not try to write it again when it ends.

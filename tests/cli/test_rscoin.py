@@ -74,7 +74,7 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
             processes.append(stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True)))
             stack.callback(processes[-1].kill)
         assert all("@127.0.0.1:" in each.stdout.readline() for each in processes)
-        paying = "pay", "broker-1", "broker-2", MONEY, "70.25", "--once", "invoice"
+        paying = "pay", "broker-1", "broker-2", MONEY, "70.25"
         kill("settle", *paying)
         receipt = run(*paying)["receipt"]
         assert run("receive", "broker-2", MONEY, receipt)["amount"] == "70.25"

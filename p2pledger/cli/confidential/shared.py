@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import emit, say, say_refusal
+from p2pledger.cli.output import emit, say_refusal
+from p2pledger.cli.unfinished import current_command
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
@@ -67,13 +68,9 @@ def settle(
     pay: Callable[[Ledger, str], Awaitable[Outcome]],
 ) -> None:
     """Make a payment under a reference, and print its outcome. Exit code 1 if it is refused."""
-    import secrets
-
     import trio
 
-    if not once:
-        once = secrets.token_hex(8)
-        say(f"if this is interrupted, repeat it with --once {once}")
+    once = once or current_command().automatic_key(is_untracked=True)
 
     async def run() -> Outcome:
         async with wallet_ledger(remote, parties, assets, node) as ledger:

@@ -22,6 +22,7 @@ from p2pledger.cli.options import (
 )
 from p2pledger.cli.output import Column, command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.views import PublicQuery, emit_statement
+from p2pledger.cli.unfinished import current_command
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
 
@@ -156,6 +157,7 @@ def issue(who: _Who, asset: _Asset, amount: _Amount, once: KeyOption = NO_KEY, *
     \b
     Example: p2pledger money rscoin issue ICBC CNY@PBOC 1000
     """
+    once = once or current_command().automatic_key()
     outcome = _with_wallet(who, asset, common, None, lambda wallet: wallet.issue(amount, once=once))
     values = {"transaction": outcome.id.hex(), "height": outcome.height}
     _report(
@@ -197,6 +199,7 @@ def pay(
     """
     from p2pledger.engine.storage.files import write_output
 
+    once = once or current_command().automatic_key(is_untracked=True)
     paid = _with_wallet(who, asset, common, folder, lambda wallet: wallet.pay(payee, amount, once=once), key)
     path = (folder or common.directory / "rscoin") / f"{paid.id[:16]}.receipt"
     if paid.receipt:
@@ -233,6 +236,7 @@ def redeem(
     \b
     Example: p2pledger money rscoin redeem broker-1 CNY@PBOC 12.50
     """
+    once = once or current_command().automatic_key(is_untracked=True)
     paid = _with_wallet(who, asset, common, folder, lambda wallet: wallet.redeem(amount, once=once))
     _report("redeem", {"payment": paid.id}, "set aside; run 'collect' once the period is closed", common.as_json)
 

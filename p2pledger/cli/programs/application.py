@@ -12,6 +12,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, list_command, listing, print_list, say
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import CurrentQuery, plain_of, time_text, who_text
+from p2pledger.cli.unfinished import current_command
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -80,9 +81,11 @@ def call(
     if len(amounts) < len(pay or ()) or "" in amounts:
         raise InvalidInput("write --pay once for each asset, as ASSET=AMOUNT, such as EUR@BANK=6.50", code="usage")
 
+    once = sending.once or current_command().automatic_key()
+
     async def work(ledger: Ledger) -> None:
         given = await _parse_arguments(ledger, "transaction", method, arguments)
-        result = await ledger.call(method, by=by, pay=amounts, once=sending.once, timeout_s=sending.timeout, **given)
+        result = await ledger.call(method, by=by, pay=amounts, once=once, timeout_s=sending.timeout, **given)
         outcome = result.outcome
         if sending.as_json:
             about = {"id": outcome.id.hex(), "height": outcome.height, "is_repeat": outcome.is_repeat}

@@ -29,6 +29,7 @@ from p2pledger.cli.shared.sending import Sending, TimeoutOption, find_repeated, 
 from p2pledger.cli.shared.views import read_view
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.cli.trading.market import send_operation
+from p2pledger.cli.unfinished import current_command
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_SLOTS, DeployProgram, WakeProgram
 from p2pledger.primitives.text.display import escape_invisible
@@ -162,7 +163,8 @@ def deploy(
 
     compiled = compile_file(file)
     arguments = arguments_of(compiled.interface.constructor, values or ())
-    terms: dict[str, Any] = {"name": name or compiled.name, "slots": slots, "salt": deployment_salt(sending.once)}
+    salt = deployment_salt(sending.once or current_command().automatic_key())  # A repeat names the same program.
+    terms: dict[str, Any] = {"name": name or compiled.name, "slots": slots, "salt": salt}
 
     async def prepare(_: Client, names: Names) -> PreparedCall:
         return prepare_deployment(names, now_ms(sending.directory), who, compiled, arguments, allow or (), **terms)

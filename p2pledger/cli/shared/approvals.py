@@ -12,6 +12,7 @@ from p2pledger.cli.output import emit, say
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.risks import warn
 from p2pledger.cli.shared.views import plain_of
+from p2pledger.cli.unfinished import current_command
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -33,6 +34,8 @@ def with_queue(
     import trio
 
     from p2pledger.client.api.approvals import ApprovalQueue
+
+    current_command().watch()
 
     async def run() -> _T:
         async with remote.connect(node=node) as client:
@@ -58,6 +61,9 @@ def request_approval(
     its account, if that is known.
     """
     import time
+
+    if not terms.get("once"):  # The key belongs to these arguments, whichever operations they give in a repeat.
+        terms |= {"once": current_command().automatic_key(), "content": terms.get("content") or bytes(6)}
 
     async def prepare(queue: ApprovalQueue) -> ApprovalRequest:
         queue.warn = warn

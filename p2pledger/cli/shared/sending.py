@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import field
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import field, replace
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -15,9 +16,10 @@ from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_dra
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
 from p2pledger.cli.shared.waiting import print_waits, waits_for
+from p2pledger.cli.unfinished import MAX_AGE_MS, current_command
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -217,7 +219,7 @@ async def find_repeated(client: Client, remote: RemoteNetwork, once: str, reques
     from p2pledger.client.api.idempotency import find_first_of_call
 
     if not once:
-        return None
+        return await _finish_interrupted(client)
     keys = [each.public_key for each in remote.consortium.member_keys.values()]
     account = remote.names.find_account(by) if by else None
     at_ms, _ = await client.signing_clock.signing_times()
@@ -236,8 +238,68 @@ def _report_repeat(client: Client, first: Outcome) -> Ending:
 async def finish(
     client: Client, transaction: Transaction, keypairs: Iterable[Keypair], *, simulate: bool, timeout_s: float
 ) -> Ending:
-    """Sign and send a transaction and wait until it is final, or only simulate it. Errors say how to look it up."""
-    return await ended(client, transaction, transaction.sign(keypairs), simulate=simulate, timeout_s=timeout_s)
+    """Sign and send a transaction and wait until it is final, or only simulate it. Errors say how to look it up.
+
+    If an equal command was interrupted, its transaction is finished instead.
+    """
+    if not simulate and (earlier := await _finish_interrupted(client, transaction.operations)):
+        return earlier
+    data = transaction.sign(keypairs)
+    if not simulate:
+        await current_command().store(data)
+    return await ended(client, transaction, data, simulate=simulate, timeout_s=timeout_s)
+
+
+async def _finish_interrupted(client: Client, operations: Sequence[Operation] = ()) -> Ending | None:
+    """Return the outcome of an interrupted equal command, unless there is none or it can never take effect."""
+    from p2pledger.primitives.chain.transactions import SignedTransaction
+    from p2pledger.primitives.reasons import Reason
+    from p2pledger.primitives.text.dates import time_text
+
+    command = current_command()
+    if not (data := command.find_interrupted(operations)):
+        return None
+    body = SignedTransaction.decode(data, limit_bytes=len(data)).transaction
+    if body.network_id != client.genesis.network_id:
+        return None
+    say(f"an equal command was interrupted: finding out what became of its transaction {body.id.hex()}")
+    try:
+        first = await _submit(client, body, data, command.arguments.get("timeout", 60.0))
+    except P2PLedgerError as error:
+        error.hint = ". ".join(filter(None, (error.hint, command.how_to_start_anew)))
+        raise
+    if first.ok and first.time_ms < client.signing_clock.now_ms() - MAX_AGE_MS:
+        raise command.old_record_error(f"its transaction {first.id.hex()} settled at {time_text(first.time_ms)}")
+    if first.ok:
+        command.advance()
+        return Ending.of_repeat(replace(first, is_repeat=True))
+    if first.open_until:
+        command.is_undecided = True
+        say(f"another node may still settle it, so a repeat sends it again. {command.how_to_start_anew}")
+        return Ending(first.id, body.valid_until, first.height, first.code, first.operation, first.rule)
+    say(f"it had no effect: {Reason(first.code).title}")
+    return None
+
+
+async def _submit(client: Client, transaction: Transaction, data: bytes, timeout_s: float) -> Outcome:
+    current_command().sent_ids.append(transaction.id)
+    with _naming_in_errors(transaction):
+        return (await client.submit_and_wait([data], timeout_s=timeout_s))[0]
+
+
+@contextmanager
+def _naming_in_errors(transaction: Transaction) -> Iterator[None]:
+    """Whoever does not know how a transaction ended must at least know what to look for."""
+    try:
+        yield
+    except P2PLedgerError as error:
+        error.where = ", ".join(filter(None, (f"transaction {transaction.id.hex()}", error.where)))
+        if error.code in ("timeout", "timed_out", "connection_lost", "unconfirmed"):
+            check = f"p2pledger tx show {transaction.id.hex()} --valid-until {transaction.valid_until}"
+            error.hint = f"It may still become final. Repeat the command, which pays once. Check with: {check}"
+            if transaction.once:
+                error.hint = "It may still become final. Repeat the command with the same --once"
+        raise
 
 
 async def ended(
@@ -249,32 +311,22 @@ async def ended(
     from p2pledger.client.api.idempotency import find_first_of_refused
     from p2pledger.client.api.labels import fetch_refusal_labels
     from p2pledger.engine.rpc.failover import read_with_retry
-    from p2pledger.primitives.errors import P2PLedgerError
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
     from p2pledger.primitives.schema.forms import operation_name
 
     begun = time.monotonic()
     found: Outcome | SimulationAnswer
-    try:
-        if simulate:
+    if simulate:
+        with _naming_in_errors(transaction):
             found = await client.simulate(data)
-        else:
-            [found] = await client.submit_and_wait([data], timeout_s=timeout_s)
-            if transaction.once and found.code:
-                sent = [(data, found)]
-                if firsts := await read_with_retry([client], lambda: find_first_of_refused(client, sent), timeout_s):
-                    return _report_repeat(client, firsts[found.id])
-    except P2PLedgerError as error:
-        # Whoever does not know how it ended must at least know what to look for.
-        error.where = ", ".join(filter(None, (f"transaction {transaction.id.hex()}", error.where)))
-        if error.code in ("timeout", "timed_out", "connection_lost"):
-            error.hint = (
-                f"It may still become final. Check with: p2pledger tx show {transaction.id.hex()} --valid-until "
-                f"{transaction.valid_until}"
-            )
-            if transaction.once:
-                error.hint = "It may still become final. Repeat the command with the same --once"
-        raise
+    else:
+        found = await _submit(client, transaction, data, timeout_s)
+        if transaction.once and found.code:
+            sent = [(data, found)]
+            with _naming_in_errors(transaction):
+                firsts = await read_with_retry([client], lambda: find_first_of_refused(client, sent), timeout_s)
+            if firsts:
+                return _report_repeat(client, firsts[found.id])
     seconds = 0.0 if simulate else time.monotonic() - begun
     at = found.operation
     refused = "" if at == WHOLE_TRANSACTION else operation_name(type(transaction.operations[at]))

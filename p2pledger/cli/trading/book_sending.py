@@ -88,6 +88,7 @@ def _order_command(side: str, reserve: str) -> Callable[..., None]:
         terms |= {"reference": reference, "self_trade": "cancel_resting" * cancel_resting, "account": account}
         return {"by": who, "book": book, "side": side, "quantity": quantity, **terms}
 
+    enter.__qualname__ = side  # An interrupted command is recognised by this name.
     enter.__doc__ = (
         f"Enter a trading order to {side}, and reserve its {reserve}. Each fill settles at once. By default the rest "
         f"stays until the book closes.\n\n\b\nExample: p2pledger book {side} broker-1 BOND@VENUE-A 100 --price 99.50"

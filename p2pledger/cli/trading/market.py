@@ -189,6 +189,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
                 error.hint = "--data takes hexadecimal digits. Give text with --text"
             raise
 
+    run.__qualname__ = operation  # An interrupted command is recognised by this name.
     parameters = []
     has_zone = operation == OPERATION_WITH_ZONE
     if operation in (OPERATION_WITH_ZONE, _APPEND):

@@ -19,6 +19,7 @@ from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.cli.shared.waiting import print_waits, waits_for
 from p2pledger.cli.trading.booking_checks import warn_of_bookings
+from p2pledger.cli.unfinished import current_command
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import resolve_identifier
 from p2pledger.primitives.errors import InvalidInput
@@ -276,6 +277,7 @@ def _session(
             drafts.confirm, drafts.warn = confirm_risks, warn
             return await work(drafts)
 
+    current_command().watch()
     return trio.run(run)
 
 

@@ -96,18 +96,24 @@ def select_notes(amounts: dict[bytes, int], amount: int, required: Sequence[byte
     return (chosen + [note for note in rest if not amounts[note]])[:MAX_INPUTS]
 
 
-def _payment_marker(seed: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> bytes:
-    reference = group.derive(seed, b"reference", asset + once.encode(errors="surrogatepass"), REFERENCE_BYTES)
-    return reference + group.derive(seed, b"terms", reference + encode(terms), 32 - REFERENCE_BYTES)
+def _payment_markers(seed: bytes, payer: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> list[bytes]:
+    """Return a payment's marker under a seed, and the one that notes of release 0.7.0 and earlier have for it.
+
+    The reference derives from the account, so that the keeper recognises it whichever keys sign. The terms derive from
+    the secret seed, because a withdrawn note publishes its marker.
+    """
+    context = asset + once.encode(errors="surrogatepass")
+    references = (group.derive(source, b"reference", context, REFERENCE_BYTES) for source in (payer, seed))
+    return [each + group.derive(seed, b"terms", each + encode(terms), 32 - REFERENCE_BYTES) for each in references]
 
 
-def change_ticket(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amount: int, once: str) -> bytes:
-    """Return the ticket hash of a payment's change note, whose presence on the ledger shows that the payment settled.
+def change_tickets(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amount: int, once: str) -> list[bytes]:
+    """Return the ticket hashes that a payment's change note may have. One on the ledger shows that it has settled.
 
     An empty ``receiver`` means a payment into the pool.
     """
     terms: tuple[Value, ...] = ("transfer", receiver, amount) if receiver else ("enter", amount)
-    return new_ticket(seed, payer, _payment_marker(seed, asset, once, terms)).digest
+    return [new_ticket(seed, payer, marker).digest for marker in _payment_markers(seed, payer, asset, once, terms)]
 
 
 @dataclass(slots=True)
@@ -351,9 +357,9 @@ class Wallet:
         keepers = [each.keeper for each in pools.values() if each.asset in (asset, *terms)]
         pool, policies = pool_of(pools, asset), Policies(self._client, self._signer, *keepers)
         keys = await self._signing_keys(policies)
-        markers = {key: _payment_marker(seed, asset, once, terms) for key, seed in self._seeds.items()}
-        marker = markers.pop(keys[0].public_key)
-        former = tuple(markers.values())[: messages.MAX_EARLIER_MARKERS]
+        seeds = dict.fromkeys((self._seeds[keys[0].public_key], *self._seeds.values()))
+        marker, *others = (each for seed in seeds for each in _payment_markers(seed, self._account, asset, once, terms))
+        former = tuple(others[: messages.MAX_EARLIER_MARKERS])
         async with self._open_keeper_session(pool, await policies.of(pool.keeper), keys) as channel:
             position = await channel.send_request(messages.Begin(asset, marker, former), Position)
             if position.tickets_wanted:

@@ -65,8 +65,9 @@ class TaskBooks(Books):
         finally:
             version.release()
 
-    def assets_read(self, flag: int) -> list[bytes]:
-        earlier = [asset for asset, row in self._assets_read.items() if row is not None and row.flags & flag]
+    def assets_read(self, flag: int = 0) -> list[bytes]:
+        rows = self._assets_read.items()
+        earlier = [asset for asset, row in rows if row is not None and (not flag or row.flags & flag)]
         return earlier + super().assets_read(flag)
 
     def undo_runs(self) -> None:

@@ -157,7 +157,7 @@ class Keeper:
     async def position(self, account: bytes, asset: bytes, marker: bytes, former: Sequence[bytes]) -> Position:
         async with self.current():
             self.pool(asset)
-            settled = next(filter(None, (self._settled(account, each) for each in (marker, *former))), None)
+            settled = self._settled(account, marker, *former)
             attempts = [attempt for each in (marker, *former) for attempt in self._attempts(account, each)]
             in_outbox = "SELECT 1 FROM outbox WHERE id = ?"
             if settled is None and any(self._db.execute(in_outbox, [each.id]).fetchone() for each in attempts):
@@ -178,13 +178,16 @@ class Keeper:
                 await self.client.least_fee(),
             )
 
-    def _settled(self, account: bytes, marker: bytes) -> Result | None:
+    def _settled(self, account: bytes, *markers: bytes) -> Result | None:
+        """Return the outcome of the payment that has one of these markers. Refuse if only its reference agrees."""
         query = "SELECT contents, made_by, height, made_ms FROM notes WHERE account = ? AND reference = ?"
-        if (row := self._db.execute(query, [account, marker[:REFERENCE_BYTES]]).fetchone()) is None:
-            return None
-        if NoteContents.decode(row[0]).ticket.salt != marker:
-            raise KeeperRefused("the reference was used for a payment with other terms", code="name_reused")
-        return Result(row[1], row[2], row[3], 0, 0, "")
+        for reference in dict.fromkeys(marker[:REFERENCE_BYTES] for marker in markers):
+            if row := self._db.execute(query, [account, reference]).fetchone():
+                if NoteContents.decode(row[0]).ticket.salt not in markers:
+                    what = "the reference was used for a payment with other terms, or by other keys of the account"
+                    raise KeeperRefused(what, why=f"it settled as transaction {row[1].hex()}", code="name_reused")
+                return Result(row[1], row[2], row[3], 0, 0, "")
+        return None
 
     def _attempts(self, account: bytes, marker: bytes = b"") -> list[_Attempt]:
         rows = self._db.execute("SELECT * FROM attempts WHERE account = ?", [account])

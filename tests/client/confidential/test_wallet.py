@@ -6,11 +6,14 @@ from decimal import Decimal
 import pytest
 import trio
 
+from p2pledger import Ledger
+from p2pledger.client.access.remote import open_wallet
 from p2pledger.client.confidential import messages, wallet
 from p2pledger.client.confidential.channel import Channel
 from p2pledger.client.confidential.legs import prove_leg
 from p2pledger.client.confidential.notes import new_ticket
 from p2pledger.client.confidential.wallet import select_notes
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.keeper import tickets
 from tests.client.confidential.desk import BOND, CNY, SHARE, A, B, C, code_of, open_desk
@@ -35,7 +38,7 @@ def test_note_selection(amounts, amount, required, expected):
 async def test_transfers_merge_notes_and_are_made_once():
     async with open_desk(BOND) as desk:
 
-        def pay(amount, once="", to=B):
+        def pay(amount, once=NO_KEY, to=B):
             return desk.own(A).transfer(A, to, BOND, amount, once=once, confidential=True)
 
         for number in (0, 0, 1, 2, 3, 4):
@@ -187,3 +190,24 @@ async def test_a_closed_network_serves_wallets_at_the_keepers_node():
         await buyer.lodge_tickets(B, BOND)
         (await seller.transfer(A, B, BOND, 10, confidential=True)).check()
         assert await buyer.holdings(B, confidential=True) == {BOND: 10}
+
+
+async def test_another_key_of_the_account_does_not_repeat_a_payment():
+    async with open_desk(BOND) as desk:
+        keys = [desk.cluster.consortium.keypair(each) for each in (A, C)]
+        policy = f"1 of {','.join(sorted(key.public_key.hex() for key in keys))} version 2"
+        (await desk.ledger.do("set_policy", account=A, policy=policy)).check()
+        first, second, both = (
+            Ledger(desk.ledger.client, x, open_wallet=open_wallet) for x in (keys[:1], keys[1:], keys)
+        )
+        for number, clerk in enumerate((first, second)):
+            (await clerk.enter_pool(A, BOND, 10, once=f"entry {number}")).check()
+        await desk.own(B).lodge_tickets(B, BOND)
+
+        def pay(clerk, key):
+            return clerk.transfer(A, B, BOND, 3, once=key, confidential=True)
+
+        for payer, other, key in (first, second, "T-1"), (second, first, "T-2"):
+            paid = (await pay(payer, key)).check()
+            assert (await code_of(pay(other, key)), await pay(both, key)) == ("name_reused", paid)
+        assert await desk.held(B, BOND) == 6

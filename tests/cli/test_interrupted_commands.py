@@ -1,0 +1,118 @@
+"""An interrupted command names its transaction, and an equal one finds out what became of it."""
+
+import json
+import re
+import signal
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+from p2pledger import Client, sync
+from p2pledger.client.api.client import TimedOut
+from p2pledger.engine.server.children import module_command
+from tests.cli.conftest import environment
+from tests.client.api.market_calls import CASH
+from tests.polling import wait_until
+
+
+@pytest.fixture
+def cluster():
+    with sync.Cluster(1, seed=7, processes=False, index=False, overrides={"replay_window": 20}) as running:
+        yield running
+
+
+@pytest.fixture
+def pay(cluster, p2pledger):
+    """Pays broker-2, and returns the command's result and the sum that broker-2 has received in all."""
+    ledger = cluster.ledger()
+    before = ledger.holdings("broker-2")[CASH]
+
+    def pay(amount=40, *more, **variables):
+        words = "tx", "transfer", "broker-1", "broker-2", CASH, amount, *more, "--json", "-d", cluster.directory
+        return p2pledger(*words, **variables), ledger.holdings("broker-2")[CASH] - before
+
+    return pay
+
+
+@contextmanager
+def timing_out(*, is_sent):
+    async def submit_and_wait(client, transactions, *, timeout_s, deliver=Client.submit_and_wait):
+        if is_sent:
+            await deliver(client, transactions)
+        raise TimedOut("no outcome")
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Client, "submit_and_wait", submit_and_wait)
+        yield
+
+
+@pytest.mark.parametrize("is_sent", [True, False])
+def test_a_repeat_finishes_the_first_payment_and_the_next_is_a_new_one(pay, is_sent):
+    with timing_out(is_sent=is_sent):
+        first, _ = pay()
+    assert pay(1)[1] == 1 + 40 * is_sent
+    repeat, received = pay("40.00", "--timeout", 30)
+    assert (first.code, repeat.code, repeat.values["is_repeat"], received) == (5, 0, True, 41)
+    assert repeat.values["id"] in first.talk
+    assert pay()[1] == 81
+
+
+@pytest.mark.parametrize("is_sent", [True, False])
+def test_an_expired_transaction_is_looked_up_in_the_blocks(cluster, pay, is_sent):
+    with timing_out(is_sent=is_sent):
+        pay()
+    for _ in range(22):
+        cluster.ledger().transfer("broker-3", "broker-4", CASH, 1).check()
+    repeat, received = pay()
+    assert (repeat.values["is_repeat"], received) == (is_sent, 40)
+
+
+def test_next_months_payment_is_not_taken_for_a_repeat(cluster, pay):
+    with timing_out(is_sent=True):
+        pay()
+    cluster.advance("30d")
+    for _ in range(2):
+        stopped, received = pay()
+        assert (stopped.code, "interrupted_earlier" in stopped.data, received) == (2, True, 40)
+    assert pay(40, "--once", "April")[1] == 80
+
+
+def test_a_repeat_that_fails_early_names_the_first_transaction(pay):
+    with timing_out(is_sent=True):
+        first, _ = pay()
+    failed, _ = pay(40, "--node", "nowhere")
+    [identifier] = re.findall("tx show ([0-9a-f]{64})", failed.talk)
+    assert (failed.code, identifier in first.talk, pay()[1]) == (2, True, 40)
+
+
+def test_a_directory_without_room_for_records_uses_the_state_directory(cluster, pay, tmp_path):
+    (cluster.directory / "unfinished").touch()  # Permissions would not stop root.
+    with timing_out(is_sent=True):
+        pay(XDG_STATE_HOME=str(tmp_path))
+    assert pay(XDG_STATE_HOME=str(tmp_path))[1] == 40
+    nowhere = {"XDG_STATE_HOME": str(cluster.directory / "unfinished")}
+    refused, received = pay(**nowhere)
+    assert ("--once KEY" in refused.talk, received) == (True, 40)
+    assert pay(40, "--once", "K", **nowhere)[1] == 80
+
+
+@pytest.mark.slow
+def test_commands_that_wait_side_by_side_are_two_payments_and_name_their_transactions(p2pledger):
+    with sync.Cluster(2, seed=7, index=False) as cluster:
+        first, second = cluster.nodes
+        words = "tx", "transfer", "broker-1", "broker-2", CASH, "40", "--json", "-d", str(cluster.directory)
+        before = cluster.ledger().holdings("broker-2")[CASH]
+        cluster.kill(second)
+        command = module_command("p2pledger", *words, "--node", first, "--timeout=90")
+        processes = [subprocess.Popen(command, stdout=subprocess.PIPE, env=environment()) for _ in range(2)]
+        wait_until(lambda: sum(bool(x.stat().st_size) for x in cluster.directory.glob("unfinished/*")) == 2)
+        named = set()
+        for process, number in zip(processes, (signal.SIGINT, signal.SIGTERM), strict=True):
+            process.send_signal(number)
+            named.add(json.dumps(json.loads(process.communicate()[0])).split("transaction ")[1][:64])
+        cluster.restart(second)
+        assert {p2pledger(*words).values["id"] for _ in range(2)} == named
+        ledger = cluster.ledger()
+        ledger.read_barrier()
+        assert ledger.holdings("broker-2")[CASH] == before + 80

@@ -1,0 +1,242 @@
+"""Doing it again never pays again: every command and library call that moves assets is repeated in three ways.
+
+The inventory comes from the command tree, the class ``Ledger`` and the schemas. A new command or call fails
+``test_no_way_is_forgotten`` until it is in ``paying.WAYS``, or in one of the lists below.
+
+Two things are meant to repeat: a library call without ``once``, and a command without ``--once`` that follows a
+finished one or runs beside it (``test_interrupted_commands.py``).
+"""
+
+import inspect
+import os
+import random
+import signal
+import subprocess
+from contextlib import suppress
+from functools import partial
+
+import pytest
+import typer
+
+from p2pledger import Client, InvalidInput, Ledger, P2PLedgerError, sync
+from p2pledger.cli.app import app
+from p2pledger.cli.output import command
+from p2pledger.cli.trading.market import send_operation
+from p2pledger.cli.trading.spellings import OperationCommand
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
+from p2pledger.engine.server.children import module_command
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from tests.cli.paying import CALLS, COMMANDS, DOLLAR, SHARE, WAYS, A, B, run_in_process
+from tests.client.api.market_calls import BOND, CASH
+from tests.forking import REPOSITORY
+from tests.market.features.applications.probe import Probe
+from tests.polling import wait_until
+from tests.primitives.written_fields import written_fields
+
+QUICK = ("tx transfer", "draft send", "trade")
+
+OWN_STAGE = {
+    "import": "services/importing/test_import.py::test_an_import_that_is_killed_three_times_enters_each_trade_once",
+    "captable import": "services/ocf/test_import.py::",
+    "message in, message retry": "services/iso20022/test_messages.py::test_a_message_enters_once",
+    "confidential income, confidential_income": "services/keeper/test_income.py::test_a_coupon_waits_until_its_holder",
+    "fix serve": "services/fix/gateway/test_orders.py::test_an_identifier_trades_once",
+    "money rscoin": "cli/test_rscoin.py::test_the_demonstration_and_the_commands",
+    "link earmark, link finish, link refuse, link relay": "services/relay/test_linked.py::",
+    "cluster add": "cluster/test_adding.py::test_an_addition_that_is_interrupted_at_any_step_can_be_repeated",
+    "enter_sides": "client/api/test_side_tables.py::test_a_refused_side_leaves_the_others_and_a_repeat_doubles_nothing",
+}
+"""Ways that need other services or files, and the tests that repeat them."""
+SENT_LIKE_AN_OPERATION = """
+    tx pay, tx finality, book replace, book cancel, book phase, book halt, book resume, contract agree,
+    contract service, program wake, program grow, program sweep, confidential claw-back, company offering subscribe,
+    company offering bid, company offering withdraw, company offering reveal, company campaign report,
+    company campaign vote, company campaign leave, company ballot cast, network stake add, network stake remove,
+    network delegates vote, network delegates unvote
+"""
+"""Commands that build one transaction, and send it by the function that each generated command uses."""
+PAYS_NOBODY = """
+    demo, docs, verify, bench, node, keys, proof, report, audit, cluster, tx find, tx show, draft show, draft merge,
+    draft decline, instruction show, instruction simulate, message show, message dismiss, message example, message out,
+    fix init, fix password, fix reload, fix echo, repo show, contract example, contract show, contract diff,
+    contract text, contract check, contract status, program new, program read, program show, program trace,
+    program verify, program publish, application show, application query, application install, application upgrade,
+    link up, link down, link terms, link show, link status, link describe, link propose, link vote, confidential key,
+    confidential serve, confidential open, confidential verify, confidential audit, confidential lodge,
+    confidential enable, confidential replace-key, confidential freeze, confidential release, market credit check,
+    market venue apply, market venue conformance, party permissions explain, account escrow secret,
+    account orders table, account approval show, account approval reject, account recovery, asset show,
+    company offering show, company offering secret, company offering draw, company campaign show,
+    company restrictions show, company sale show, company ballot show, captable isin, captable export, book cancel-all,
+    network genesis, network rulebook, network definitions, network validators, network rules, network readers,
+    network capacity, network block, network fork, network restart, network proposal,
+    accept_break, cancel_trading_order, cancel_trading_orders, decline, find_outcome, lodge_tickets, read_barrier,
+    reject
+"""
+"""Commands, groups and calls that send nothing, or only what gives no account more units."""
+
+
+def names_in(*texts):
+    return {" ".join(name.split()) for text in texts for name in text.split(",")}
+
+
+def leaves(group, path=()):
+    context = typer.Context(group)
+    for name in group.list_commands(context):
+        if not (each := group.get_command(context, name)).hidden:
+            is_group = hasattr(each, "list_commands")
+            yield from leaves(each, (*path, name)) if is_group else [(" ".join((*path, name)), each)]
+
+
+@pytest.mark.slow
+def test_no_way_is_forgotten():
+    found, functions = set(), {}
+    for name, each in leaves(typer.main.get_command(app)):
+        is_query = any({"--allow-stale", "--csv"} & {*option.opts} for option in each.params)
+        if not (is_query or isinstance(each, OperationCommand)):
+            found.add(name)
+        if any("--timeout" in option.opts for option in each.params):  # Records tell commands apart by their functions.
+            assert functions.setdefault((each.callback.__module__, each.callback.__qualname__), name) == name
+    for name, method in inspect.getmembers(Ledger, inspect.isfunction):
+        if not name.startswith("_") and {"once", "timeout_s"} & inspect.signature(method).parameters.keys():
+            found.add(name)
+    known = {*WAYS, *names_in(*OWN_STAGE, SENT_LIKE_AN_OPERATION, PAYS_NOBODY)}
+    assert {name for name in found if not any(f"{name} ".startswith(f"{each} ") for each in known)} == set()
+    for place in OWN_STAGE.values():
+        path, _, test = place.partition("::")
+        assert f"def {test}" in (REPOSITORY / "tests" / path).read_text()
+
+
+@pytest.fixture(scope="module")
+def market():
+    members = [MemberPlan("VENUE-A", ("venue",)), MemberPlan("CSRC", ("regulator",))]
+    with sync.Cluster(["CSDC"], seed=7, processes=False, index=False, members=members) as cluster:
+        ledger = cluster.ledger()
+        offer = {"gives": DOLLAR, "gives_amount": 1, "takes": CASH, "takes_amount": 7, "lots": 99, "expires_ms": "9h"}
+        for name, fields in (
+            ("define", {"asset": DOLLAR, "kind": "money", "decimals": 2, "issuer": "ICBC", "name": "Dollar"}),
+            ("issue", {"asset": DOLLAR, "target": "broker-4", "amount": 99}),
+            ("place_offer", {"by": "broker-4", **offer}),
+            ("set_venue", {"by": "CSDC", "asset": BOND, "venue": "VENUE-A", "on": True}),
+            ("set_book", {"venue": "VENUE-A", "symbol": "B", "security": BOND, "money": CASH, "tick": 1, "lot": 1}),
+            ("set_book_phase", {"book": "B", "phase": "continuous"}),
+        ):
+            ledger.do(name, **fields).check()
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def application():
+    with sync.Cluster(
+        1,
+        seed=7,
+        processes=False,
+        index=False,
+        application=Probe,
+        members=[A, B, "broker-3", "BANK"],
+        holdings={"EUR@BANK": 999},
+    ) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def program(market):
+    market.ledger().deploy_program(A, TEMPLATE_FOLDER / "blank.vy", [CASH], name="jar").check()
+    return market
+
+
+@pytest.fixture(scope="module")
+def pools(market):
+    for asset in BOND, SHARE:
+        subprocess.run(
+            module_command("p2pledger", "confidential", "enable", asset, "CSRC", "-d", str(market.directory)),
+            check=True,
+        )
+    serving = module_command("p2pledger", "confidential", "serve", "CSDC", "-d", str(market.directory))
+    with subprocess.Popen(serving, stdout=subprocess.PIPE, text=True) as keeper:
+        try:
+            assert "service is at" in keeper.stdout.readline()
+            ledger = market.ledger()
+            ledger.enter_pool(A, BOND, 100).check()
+            ledger.enter_pool(B, SHARE, 100).check()
+            yield market
+        finally:
+            keeper.terminate()
+
+
+@pytest.mark.parametrize("name", [x if x in QUICK else pytest.param(x, marks=pytest.mark.slow) for x in WAYS])
+def test_a_repeat_pays_nothing(name, request, tmp_path):
+    way = WAYS[name]
+    cluster = request.getfixturevalue(way.stage)
+    ledger = cluster.ledger()
+
+    def books():
+        held = [ledger.holdings(who) for who in (A, B, "broker-3")]
+        notes = ledger.holdings(A, confidential=True) if way.stage == "pools" else None
+        return held, notes, len(ledger.approvals(A, ended=True)), len(ledger.drafts(A, ended=True))
+
+    def begin(*, has_key):
+        subject = way.prepare(ledger, tmp_path) if way.prepare else ""
+        key = os.urandom(4).hex() if name in CALLS or (has_key and not way.prepare) else ""
+        return books(), lambda **how: run_in_process(name, cluster.directory, subject, key, **how)
+
+    # From a second process, and there twice at once.
+    before, run = begin(has_key=True)
+    assert run() == 0
+    paid = books()
+    assert paid != before
+    assert (run(times=2), books()) == (0, paid)
+
+    # After an interruption, for which a command needs no key.
+    before, run = begin(has_key=False)
+    assert run(is_killed=True) == -signal.SIGKILL
+    paid = wait_until(books, lambda now: now != before)
+    assert (run(), books()) == (0, paid)
+    assert name not in COMMANDS or not list(cluster.directory.glob("unfinished/*"))
+
+
+class Lost(P2PLedgerError):
+    """The connection fails just when a transaction is submitted."""
+
+
+@pytest.mark.slow
+def test_every_operation_is_repeated_as_the_same_payment(market, monkeypatch):
+    """Generated commands and ``ledger.market``: a repeat has the first one's bytes, or else its key and request."""
+    sent, built = [], {"command": set(), "call": set()}
+
+    async def submit(self, transactions):
+        sent.extend(transactions)
+        raise Lost("lost")
+
+    @command
+    def send(name, fields, directory):
+        send_operation(name, fields, [A], directory, "", False, 60.0, None, False, None)
+
+    def attempts(*calls):
+        sent.clear()
+        for attempt in calls:
+            with suppress(SystemExit, InvalidInput, Lost):
+                attempt()
+        return [*sent]
+
+    def keys_of(transactions):
+        keys = [SignedTransaction.decode(each).transaction.once for each in transactions]
+        return [(each.key, each.request, each.is_strict) for each in keys]
+
+    ledgers = market.ledger(), market.ledger()
+    monkeypatch.setattr(Client, "submit", submit)
+    for name, kind in OPERATIONS_BY_NAME.items():
+        fields = written_fields(kind, random.Random(kind.code), [A], [BOND])
+        fields.pop("salt", None)
+        if found := attempts(*[partial(send, name=name, fields=fields, directory=market.directory)] * 2):
+            assert found == found[:1] * 2, name
+            built["command"].add(name)
+        if found := attempts(*(partial(getattr(each.market, name), **fields, once=name) for each in ledgers)):
+            assert keys_of(found) == [(*keys_of(found)[0][:2], True)] * 2, name
+            built["call"].add(name)
+        for record in market.directory.glob("unfinished/*"):
+            record.unlink()
+    assert len(built["command"]) > 0.9 * len(OPERATIONS_BY_NAME), "the others name records that do not exist"
+    assert len(built["call"]) > 0.7 * len(OPERATIONS_BY_NAME)
