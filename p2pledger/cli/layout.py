@@ -596,8 +596,9 @@ AFTER_REFUSAL: Final = {
 AFTER_USED_IDENTIFIER: Final = {
     "instruct": (
         "It was entered before, so do not send it again. 'p2pledger instruction correct' changes an unmatched "
-        "instruction. Only a further trade gets a new --own-reference"
+        "instruction. Only a further trade gets a new --own-reference or --reference"
     ),
+    "enter_trading_order": "It was entered before, so do not send it again. Only a further order gets a new --reference",
     "publish_value": "'p2pledger market correct-value' changes a published value (rules version 7)",
 }
 """The hint for ``identifier_used``, by operation.
