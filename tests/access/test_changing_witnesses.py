@@ -1,18 +1,23 @@
 """A client without a trusted node finds enough validators while they fail, join and replace their keys."""
 
+from dataclasses import replace
+
 import pytest
 import trio
 
 from p2pledger import Cluster, P2PLedgerError, connect, sync
+from p2pledger.application import Rejected
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.institution import Institution
 from p2pledger.engine.rpc import witnesses
-from tests.access.false_answers import Wire, first_node, swapping
+from p2pledger.primitives.chain.messages import Settled
+from tests.access.false_answers import Wire, changing, first_node, garble, swapping
 from tests.access.investors import CASH, investor_network
 from tests.access.offices import join_without_node
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.cluster.institutions.market import CASH as EUR
 from tests.cluster.institutions.market import KEEPER, issue_cash, market_in
+from tests.market.features.applications.probe import CASH, Probe
 
 A, B = "broker-1", "broker-2"
 
@@ -66,6 +71,35 @@ def test_a_guest_of_a_closed_network_follows_a_change_of_validators(p2pledger, t
         made.run("node", "join", tmp_path / "newer.json", "-d", ida.directory)
         with sync.connect(ida.directory) as ledger:
             assert ledger.transfer("Ida", "Bob", CASH, 1).ok
+
+
+@pytest.mark.slow
+async def test_an_application_s_results_and_rejections_are_confirmed(p2pledger, tmp_path, monkeypatch):
+    def lie(subjects, message):
+        if isinstance(message, Settled) and not message.height:
+            return replace(message, rules=((0, "pay_again"),))
+        return changing(garble)(subjects, message)
+
+    options = {"application": Probe, "processes": False, "directory": tmp_path / "net"}
+    async with Cluster(4, **options) as cluster:
+        office = await trio.to_thread.run_sync(join_without_node, p2pledger, cluster, "alice", tmp_path / "alice")
+        Wire(monkeypatch).lies[first_node(office)[1]] = lie
+        async with connect(office) as ledger:
+            with pytest.raises(Rejected) as raised:
+                await ledger.call("put", by="alice", key="b", after="a")
+            outcome = raised.value.outcome
+            assert (raised.value.reason, outcome.height, outcome.open_until > 0) == ("too_early", 0, True)
+            assert (await ledger.call("put", by="alice", key="a", value=6)).value == 6
+            assert (await ledger.query("get", key="a")).value == 6
+
+
+@pytest.mark.slow
+async def test_an_engine_without_certificates_has_no_witnesses(p2pledger, tmp_path, monkeypatch):
+    async with Cluster(2, seed=7, processes=False, engine="poa", directory=tmp_path / "net") as cluster:
+        office, wire = await office_at(cluster, p2pledger, tmp_path), Wire(monkeypatch)
+        async with connect(office) as ledger:
+            (await ledger.transfer(A, B, CASH, 1)).check()
+        assert len({node for node, _ in wire.queries}) == 1
 
 
 @pytest.mark.slow

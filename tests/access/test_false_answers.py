@@ -22,9 +22,10 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
+from p2pledger.services.fix.tags import Tag
 from tests.access.false_answers import Wire, change_leaves, changing, first_node, garble, swapping
 from tests.access.investors import CASH, NODE, investor_network, office_of
-from tests.access.offices import BOB_LEI, counterparty_of, send_message, write_trade
+from tests.access.offices import BOB_LEI, counterparty_of, fix_site, report_purchase, send_message, write_trade
 from tests.cli.conftest import p2pledger as p2pledger
 
 NODES = NODE, "CCDC", "ICBC", "broker-8"
@@ -301,6 +302,25 @@ def test_an_import_and_an_iso_20022_message_name_the_true_counterparty(network, 
     done = send_message(network, tmp_path / "message.xml", "Robert and Sons", BOB_LEI)
     network.admin.read_barrier()
     assert counterparty_of(network, done) == network.bob.account
+
+
+async def test_a_fix_gateway_reports_the_true_counterparty_and_outcome(network, wire, tmp_path):
+    (site, tenant), steal, lie = fix_site(network, tmp_path), theft(network), with_codes(Reason.INSUFFICIENT_FREE)
+    wire.lies[network.liar] = lambda subjects, message: lie(subjects, steal(subjects, message))
+    async with site.gateway(tenant), site.trader("BACK", "broker-1") as back:
+        report_purchase(back, "T-1", "Bob")
+        answer = await back.expect("AR", TradeReportID="T-1", TrdRptStatus=0)
+    await trio.to_thread.run_sync(network.admin.read_barrier)
+    found = await trio.to_thread.run_sync(network.admin.client.instruction, bytes.fromhex(answer[Tag.ExecID]))
+    assert (found.statement.line.counterparty, wire.changed > 0) == (network.bob.account, True)
+
+
+def test_a_draft_is_shown_with_its_true_payee_and_amount(network, wire, tmp_path):
+    file = tmp_path / "pay.draft"
+    network.run("tx", "transfer", "broker-1", "Thief", CASH, 500, "--draft", file, "-d", network.office)
+    wire.lies[network.liar] = swapping(("Thief", "Bob"), ("Bob", "Thief"), (2, 4))
+    shown = network.run("draft", "show", file, "-d", network.office).data
+    assert ("Thief" in shown, "500.00" in shown, "Bob" in shown, wire.changed > 0) == (True, True, False, True), shown
 
 
 def test_concurrent_calls_share_their_confirmations(network, wire):

@@ -36,9 +36,9 @@ async def known_names(
 
     names = remote.names = await remote.fetch_names(client)
     decimals = names.decimals
-    if operation and texts is not None and not client._claims.needs_proofs:
+    if operation and texts is not None and client._trusts_node:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
-        # An untrusted node could hide one that exists.
+        # A faulty validator and one that lags could hide a new one.
         decimals = {**dict.fromkeys(referenced_assets(operation, texts), 0), **decimals}
     return replace(with_first_names(names, members_of(remote)), decimals=decimals, say=say)
 

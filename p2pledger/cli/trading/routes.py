@@ -63,8 +63,6 @@ def pay(
             decimals, spent_decimals = (require_asset(names.decimals, each) for each in (paid, spent))
             transfer = Transfer(*accounts, paid, parse_amount(amount, decimals, asset), text)
             limit = parse_amount(at_most, spent_decimals, source) if at_most else None
-            if not quote:  # The operations may name only offers, and not the limit's asset.
-                await client._prove_identifiers([spent])
             digest = payment_digest(transfer)
             if not quote and (first := await find_repeated(client, remote, sending.once, digest, payer)):
                 return first, digest

@@ -152,8 +152,6 @@ def pay(
     # A party that a sponsor has registered under a node's name does not get the node's money.
     is_node = names.find_node(target) is not None and names.party_name(genesis_account_id(target)) is None
     receiver = names.find_account(f"node {target}" if is_node else target) or remote.consortium.account(target)
-    if is_node and names.claims is not None:  # An untrusted node may have hidden the member of that name.
-        names.claims.add_name(target, receiver)
     operation = Pay(remote.consortium.account(source), receiver, amount)
     sending.send(remote, [source], [], lambda decimals: [operation])
 

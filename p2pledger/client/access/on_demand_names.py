@@ -127,7 +127,7 @@ async def fetch_on_demand_names(client: Client, query: _BlockingQuery) -> Names:
         names = cache.to_names(decimals)
     else:
         names = _OnDemandNames(_Accounts(cache, query), decimals, nodes=cache.nodes, imitated=cache.imitated)
-    return await names_with_accounts(client, client._with_claims(names), TYPED_ARGUMENTS.get())
+    return await names_with_accounts(client, names, TYPED_ARGUMENTS.get())
 
 
 def with_first_names(names: Names, founders: Mapping[str, bytes]) -> Names:

@@ -85,7 +85,7 @@ class ApplicationCalls(LedgerBase):
         ``by`` names the signer. Where anyone may call, it can be a key. ``pay`` gives amounts by asset, such as
         ``{"EUR@BANK": "6.50"}``; an integer is refused for an asset with decimals.
         With the idempotency key ``once``, a repeat returns the first result,
-        and other arguments raise InvalidInput ``name_reused``. The value, like the outcome, is the word of one node.
+        and other arguments raise InvalidInput ``name_reused``.
 
         Raises ``Rejected`` if the method rejects the call, ``Refused`` for any other refusal, InvalidInput ``bad_call``
         for wrong arguments, and NotFinalInTime if the call may still succeed.
@@ -111,7 +111,7 @@ class ApplicationCalls(LedgerBase):
 
     @checks_arguments
     async def query(self, method: str, /, **arguments: object) -> QueryResult:
-        """Return the result of a ``@query`` of the application, on the word of one node. It raises as ``call`` does."""
+        """Return the result of a ``@query`` of the application. It raises as ``call`` does."""
         data = await self._encode_arguments("query", method, arguments)
         answer = (await self._read_with_retry(partial(self.client.application_query, method, data))).statement
         self._forget_methods_after(answer.code)

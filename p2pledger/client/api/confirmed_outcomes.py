@@ -94,10 +94,10 @@ class ConfirmedOutcomes:
         if not refused:
             return codes
         client, confirmed, moves = self._client, list(codes), self._client._failover_count
-        verdicts = await self._witnesses.offer(tuple([transactions[at] for at in refused]))
-        if any(code == Reason.TOO_FAR_AHEAD for code, _ in verdicts):
+        verdicts, texts = await self._witnesses.offer(tuple([transactions[at] for at in refused]))
+        if Reason.TOO_FAR_AHEAD in verdicts:
             await client.final_height()  # An honest validator that lags says that of a valid transaction.
-        for at, (code, text) in zip(refused, verdicts, strict=True):
+        for at, code in zip(refused, verdicts, strict=True):
             [(identifier, valid_until)] = self._identify([transactions[at]]).items() or [(b"", 0)]
             is_in_window = valid_until <= client.seen_height + 1 + client.genesis.parameters.replay_window
             if not code or (code == Reason.TOO_FAR_AHEAD and is_in_window):
@@ -110,7 +110,7 @@ class ConfirmedOutcomes:
             if code == Reason.EXPIRED:  # The search for its outcome must not end below that height.
                 client.seen_height = max(client.seen_height, valid_until)
             elif code in TRIAL_REASONS:
-                self._publish_all([Outcome(identifier, 0, 0, code, 0, text)])
+                self._publish_all([Outcome(identifier, 0, 0, code, 0, texts.get(identifier, ""))])
         return confirmed
 
     def _identify(self, transactions: Sequence[bytes]) -> dict[bytes, int]:

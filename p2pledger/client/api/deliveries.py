@@ -278,7 +278,6 @@ class ReliableSubmitter(Submissions):
                 height, max_fee = 0, await self.least_fee() * len(operations)
             else:
                 height = await self._best_height()
-        await self._prove_operations(operations)
         valid_until = max(height, self.seen_height) + min(valid_heights, self._genesis.parameters.replay_window)
         salt = salt or os.urandom(16)
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
@@ -465,7 +464,6 @@ class ReliableSubmitter(Submissions):
 
         They may share signatures (``bundling.py``). A single one shares them with those of concurrent calls.
         """
-        await self._prove_operations((operation for body, _ in items for operation in body.operations), inf)
         has_bundles = (len(items) > 1 or self._running_calls > 1) and any(map(is_worth_bundling, items))
         if has_bundles and not Gate.BUNDLES.applies(self._genesis.rules):
             has_bundles = await read_with_retry([self], partial(self.signing_clock.is_in_force, Gate.BUNDLES), inf)

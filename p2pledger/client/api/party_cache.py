@@ -213,12 +213,12 @@ async def fetch_names(client: Client, required: Sequence[str] = (), optional: It
     cache, decimals = PartyCache(client.genesis), await all_decimals(client)
     await cache.load_nodes(client)
     await cache.look_up_many(client, [*required, *optional])
-    names = await names_with_accounts(client, client._with_claims(cache.to_names(decimals)), required)
+    names = await names_with_accounts(client, cache.to_names(decimals), required)
     unknown = [x for x in required if x and not (names.prefixes.get(x.strip().lower()) or names.find_account(x))]
     if not unknown:
         return names
     await cache.look_up_similar(client, unknown)
-    return replace(client._with_claims(cache.to_names(decimals)), prefixes=names.prefixes)
+    return replace(cache.to_names(decimals), prefixes=names.prefixes)
 
 
 async def estimate_party_count(client: Client) -> int:

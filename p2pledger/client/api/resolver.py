@@ -168,7 +168,6 @@ class Resolver:
             imitated=cache.imitated,
             cache=cache,
             present=present,
-            claims=self._client._claims,
         )
 
     def predict_key_queries(self, texts: Iterable[str]) -> list[ReadRequest]:
@@ -253,7 +252,7 @@ class Resolver:
         keys, decimals = self.read_key_files(), await all_decimals(self._client)
         founders = self._founders
         fixed = {name: account for name, account in founders.items() if not (_is_node(name) or _is_digits(name))}
-        self._base_names = self._client._with_claims(_PartialNames(founders, decimals, keys=keys, fixed=fixed))
+        self._base_names = _PartialNames(founders, decimals, keys=keys, fixed=fixed)
         if self.all_names is not None:
             self.all_names = replace(self.all_names, decimals=decimals, keys=keys)
         return self._base_names

@@ -150,7 +150,6 @@ class RouteCalls(LedgerBase):
         """
         transfer = await self._build_transfer(payer, payee, asset, amount, reference)
         spent, limit = await self._amount_to_units(source, at_most)
-        await self.client._prove_identifiers([spent])  # The operations may name only offers, and not this asset.
         digest, route = payment_digest(transfer) if once else b"", None
         intent = TransactionIntent((), bytes(32), (), once, digest, digest)
         if once and (earlier := self.client.find_signed(once)):

@@ -301,8 +301,6 @@ class AbiCoder:
             raise InvalidInput(
                 f"the amount's asset is given by {unit}, which does not name a known asset", code="unknown_asset"
             )
-        if self.names.claims is not None:
-            self.names.claims.require_decimals(asset)
         name, decimals = asset_text(asset), self.names.decimals[asset]
         if isinstance(given, Amount) and given.asset not in ("", name):
             raise ValueError(f"it is an amount of {given.asset}, not of {name}")

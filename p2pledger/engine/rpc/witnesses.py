@@ -112,23 +112,23 @@ class _WitnessSession(NodeQueries):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._offer_lock = trio.Lock()
-        self._trial_texts: list[str] = []
+        self._trial_texts: dict[bytes, str] = {}
 
     def _handle_notification(self, message: Message) -> bool:
         if isinstance(message, Settled) and not message.height and self._offer_lock.locked():
-            self._trial_texts.append(dict(message.rules).get(0, ""))
+            self._trial_texts[message.ids[:32]] = dict(message.rules).get(0, "")
         return isinstance(message, Settled)
 
-    async def offer(self, transactions: tuple[bytes, ...]) -> tuple[tuple[int, ...], tuple[str, ...]]:
-        """Submit transactions. Return their codes, and the texts of those that the node has refused after a trial."""
+    async def offer(self, transactions: tuple[bytes, ...]) -> tuple[tuple[int, ...], dict[bytes, str]]:
+        """Submit transactions. Return their codes, and by id the texts of those that a trial has refused."""
         async with self._offer_lock:
-            self._trial_texts = []
+            self._trial_texts = {}
             answer = await self._wait_for_response(self._send_request(Submit, transactions))
             if not isinstance(answer, Submitted) or len(answer.codes) != len(transactions):
                 raise self._protocol_error("the node replied to a submission with an unexpected message")
             if any(code in TRIAL_REASONS for code in answer.codes):
                 await self.query_connected_node("status")  # The texts follow the codes, and precede this answer.
-            return answer.codes, tuple(self._trial_texts)
+            return answer.codes, self._trial_texts
 
 
 @dataclass(slots=True)
@@ -260,8 +260,8 @@ class Witnesses:
                 return answer, Staleness(name, marked.stale or "behind", height, marked.age_ms or None)
         return answer, None
 
-    async def offer(self, transactions: tuple[bytes, ...]) -> list[tuple[int, str]]:
-        """Submit transactions to enough validators, and return the confirmed code and text of each; 0 is accepted.
+    async def offer(self, transactions: tuple[bytes, ...]) -> tuple[tuple[int, ...], dict[bytes, str]]:
+        """Submit transactions to enough validators. Return the confirmed codes, with 0 for accepted, and trial texts.
 
         The ledger executes a transaction once, however many nodes accept it. Raises Unconfirmed.
         """
@@ -273,14 +273,13 @@ class Witnesses:
             if any(code in RETRYABLE_CODES for code in codes):
                 return None
             codes = tuple(0 if code in ACCEPTED_CODES else code for code in codes)
-            verdicts[node_key, codes] = texts
+            verdicts[node_key, codes] = codes, texts
             return Vote(node_key, codes, 0, True, Answer(0, "", ()))
 
-        verdicts: dict[tuple[bytes, tuple[int, ...]], tuple[str, ...]] = {}
-        agreed = {(vote.node_key, vote.content) for vote in await self._poll(ask, "the refusal of a transaction")}
-        (codes, texts), *others = {(key[1], texts) for key, texts in verdicts.items() if key in agreed}
-        left = iter(() if others else texts)  # A text that differs is one node's word.
-        return [(code, next(left, "") if code in TRIAL_REASONS else "") for code in codes]
+        verdicts: dict[tuple[bytes, Hashable], tuple[tuple[int, ...], dict[bytes, str]]] = {}
+        votes = await self._poll(ask, "the refusal of a transaction")
+        (codes, texts), *others = [verdicts[vote.node_key, vote.content] for vote in votes]
+        return codes, {key: text for key, text in texts.items() if all(each.get(key) == text for _, each in others)}
 
     async def are_enough_reachable(self) -> bool:
         """Return whether enough validators accept a session to confirm an answer. It asks each of them once."""

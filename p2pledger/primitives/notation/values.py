@@ -6,7 +6,7 @@ import dataclasses
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.transactions import CORE_OPERATIONS, all_operations, operation_with_code
@@ -128,14 +128,6 @@ class NamedBook:
     quoted_per: int
 
 
-class ClaimRecorder(Protocol):
-    """Records the answers of a node that a transaction may depend on (``client/api/claims.py``)."""
-
-    def add_name(self, text: str, account: bytes) -> None: ...
-    def add_lei(self, lei: str, account: bytes) -> None: ...
-    def require_decimals(self, asset: bytes) -> None: ...
-
-
 @dataclass(frozen=True, slots=True)
 class Names:
     """Resolves the names of parties, nodes and keys in both directions, and knows the decimals of assets.
@@ -174,8 +166,6 @@ class Names:
     """The labels of the accounts and securities that have been looked up (``api/labels.py``)."""
     formats_labels: bool = dataclasses.field(default=False, kw_only=True)
     """Whether formatted fields show labels, which people read and the parser does not."""
-    claims: ClaimRecorder | None = dataclasses.field(default=None, kw_only=True, repr=False, compare=False)
-    """If the names come from a node, this receives each text that ``find_account`` resolves without ``prefixes``."""
 
     def account_label(self, account: bytes) -> str:
         """Return an account's name for people, such as ``Alder/Carla``; empty if only its identifier is known."""
@@ -231,13 +221,6 @@ class Names:
             return _require_unique(
                 name, "accounts", {*begun, self.accounts.get(match_known_name(name, self.accounts), begun[0])}
             )
-        account = self._find_spelled_account(text)
-        if account is not None and self.claims is not None:
-            self.claims.add_name(text, account)
-        return account
-
-    def _find_spelled_account(self, text: str) -> bytes | None:
-        name = text.strip()
         if account := self._reserved_account(name):
             return account
         if _HEX_32_PATTERN.fullmatch(name):

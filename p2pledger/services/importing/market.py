@@ -80,8 +80,6 @@ class Market:
         self.reads_all = True
         self._names = Names()
         self._accounts: dict[str, bytes] = {}
-        self._added_names: set[str] = set()
-        """The names in ``_accounts`` that do not come from the node's list of parties."""
         self.keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
         self._signing: dict[bytes, tuple[Keypair, ...]] = {}
         self._owners: dict[bytes, Owner] = {}
@@ -170,7 +168,6 @@ class Market:
     def add_party(self, line: DirectoryLine, keypair: Keypair | None) -> None:
         """Make a new party known to the rows that follow."""
         self.parties[line.account], self._accounts[line.name] = line, line.account
-        self._added_names.add(line.name)
         self._signing[line.account] = (keypair,) if keypair else ()
         self.absent.add(line.account)
 
@@ -192,7 +189,6 @@ class Market:
         """Make a new sub-account known to the rows that follow, as ``BROKER/CUSTOMER``."""
         name = f"{self.name(broker)}/{self.name(opening.customer)}"
         self._accounts[name] = opening.id
-        self._added_names.add(name)
         self._owners[opening.id] = Owner(broker, broker, Tier.INVESTOR, AccountKind.SEGREGATED, opening.account)
         self._signing[opening.id] = self.keys_of(broker)
         self.absent.add(opening.id)
@@ -238,28 +234,20 @@ class Market:
         )
 
     def find_party(self, name: str) -> bytes | None:
-        return self._resolve(name if is_reserved_spelling(name) else match_known_name(name, self._accounts))
-
-    def _resolve(self, name: str) -> bytes | None:
-        """Return the account of an exact name, and record the node's claim unless the files have added that name."""
-        account, claims = self._accounts.get(name), self.client._claims
-        if claims.needs_proofs and account is not None and name not in self._added_names:
-            claims.add_name(name, account)
-        return account
+        return self._accounts.get(name if is_reserved_spelling(name) else match_known_name(name, self._accounts))
 
     def known_account(self, name: str) -> bytes:
-        return self._resolve(name) or self.find_party(name) or b""
+        return self._accounts.get(name) or self.find_party(name) or b""
 
     async def account(self, column: str, name: str) -> bytes:
         """Return the account of a party's name, of ``BROKER/CUSTOMER``, or of 64 hexadecimal digits."""
-        if known := self._resolve(name):
+        if known := self._accounts.get(name):
             return known if known in self._signing else await self.read_policy(known)
         if name in self.bad_names:
             raise BadCell(column, "")
         if name not in self._suggestions and (account := await self._find_account(name)):
             with suppress(RequestFailed):
                 self._accounts[name] = await self.read_policy(account)
-                self._added_names.add(name)  # ``_find_account`` has recorded its claim, if it has one.
                 return account
         self.on_unknown("party", name)
         if len(pair := [part.strip() for part in name.split("/")]) == 2:
@@ -519,7 +507,6 @@ def units(column: str, number: str, asset: AssetLine) -> int:
 
 def _unshadowed_accounts(names: Names) -> dict[str, bytes]:
     """Return the parties by name, except those named after another account."""
-    names = replace(names, claims=None)
     return {name: account for name, account in names.accounts.items() if names.find_account(name) == account}
 
 

@@ -202,8 +202,6 @@ async def _parties(remote: RemoteNetwork, by: str, node: str) -> tuple[bytes, di
     if (issuer := market.find_party(by)) is None:
         raise InvalidInput(f"there is no party {by!r}", code="unknown_account")
     parties = {line.lei: (line.name, account) for account, line in market.parties.items() if line.lei}
-    for lei, (_, account) in parties.items():
-        client._claims.add_lei(lei, account)
     return issuer, parties
 
 

@@ -165,8 +165,6 @@ class Sender:
         async with background_tasks() as nursery:
             for page in pages:
                 ready = [sendable for job in page if (sendable := await self._sendable(job))]
-                operations = (operation for job in ready for operation in job.operations)
-                await self._market.client._prove_operations(operations, self._timeout_s)
                 signed = await trio.to_thread.run_sync(self._sign, ready)
                 await wait_until_below(_PAGES_IN_FLIGHT if are_independent else 1)
                 deliveries.append(_Delivery())

@@ -177,7 +177,6 @@ class Gateway:
         await parties.load_if_few(client)
         await parties.load_nodes(client)
         names = Names(parties.accounts, await all_decimals(client), nodes=parties.nodes, imitated=parties.imitated)
-        names = client._with_claims(names)
         tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
         settings = await settings.with_ledger_face_values(client)
         calendars = TableReader(tables)
@@ -246,7 +245,6 @@ class Gateway:
                 request = read_request(envelope.document)
                 try:
                     instruct = await self._instruct(request)
-                    await self._prove(instruct)
                     if self.settings.check_amounts and request.amount and request.transaction_type == "TRAD":
                         trade = self._identifiers.amounts(request, instruct.legs[0].asset)
                         decimals = self.names.decimals[instruct.legs[-1].asset]
@@ -464,15 +462,6 @@ class Gateway:
             venue=place.venue,
             otc=place.otc,
         )
-
-    async def _prove(self, instruct: Instruct) -> None:
-        """Reject a message whose names or decimals the node cannot prove, so that it does not hold up the others."""
-        try:
-            await self.client._prove_operations([instruct])
-        except InvalidInput as error:
-            if error.code != "unproved":
-                raise
-            raise Rejected(error.what, why=error.why, code="OTHR") from None
 
     async def _place_of_trade(self, request: Request, security: bytes) -> StatedPlace:
         if not (request.place_of_trade and Gate.PLACE_OF_TRADE.applies(self.rules_version) and is_security(security)):

@@ -52,15 +52,12 @@ class Identifiers:
             name = self._known_spelling(translated(table, text) or similar or text)
         if account := self.names.find_account(name):
             is_configured = f"{issuer}/{text}" in table or translated(table, text)
-            if is_valid_lei(text) and not is_configured:
-                if account not in self.leis.get(text, (account,)):
-                    raise Rejected(f"{text} is one party's name and another's LEI", hint=_ACCOUNTS_HINT, code=code)
-                self._record_lei(text, account)
+            if is_valid_lei(text) and not is_configured and account not in self.leis.get(text, (account,)):
+                raise Rejected(f"{text} is one party's name and another's LEI", hint=_ACCOUNTS_HINT, code=code)
             if account not in self.leis.get(lei, (account,)) and any(account in each for each in self.leis.values()):
                 raise Rejected(f"{text} and the LEI {lei} beside it are different parties", code=code)
             return account
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
-            self._record_lei(lei or text, parties[0])
             return parties[0]
         hint = suggest_closest(name, [*known, *table]) or _ACCOUNTS_HINT
         if "/" in name:
@@ -69,10 +66,6 @@ class Identifiers:
 
     def _known_spelling(self, name: str) -> str:
         return name if is_reserved_spelling(name) else match_known_name(name, self.names.accounts)
-
-    def _record_lei(self, lei: str, account: bytes) -> None:
-        if self.names.claims is not None:
-            self.names.claims.add_lei(lei, account)
 
     def legs(self, request: Request, own: bytes, other: bytes) -> tuple[Leg, ...]:
         """Return the delivery, and the payment if there is one."""

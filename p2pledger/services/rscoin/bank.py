@@ -115,7 +115,7 @@ class Bank:
         ``spares_needed``. The period then stays sealed until it is closed.
         """
         party, chosen, unused = self._party, _shards(mintettes) if mintettes else [], _addresses(spares)
-        shown, limit = list(map(receipt_of, receipts)), await party.proved_units(cover)
+        shown, limit = list(map(receipt_of, receipts)), party.units(cover)
         with locked(self._folder, "the bank"):
             scheme = await self._scheme()
             period = party.period_of(scheme)

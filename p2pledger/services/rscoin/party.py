@@ -126,10 +126,5 @@ class Party:
         text = number_text(amount)
         return int(parse_scalar(fields.Amount("amount"), text, self.names, self.asset))
 
-    async def proved_units(self, amount: str | int | Decimal) -> int:
-        """Like ``units``, for a payment that is signed outside the ledger, and so without the client's proofs."""
-        await self.client._prove_identifiers([self.asset])
-        return self.units(amount)
-
     def amount(self, units: int) -> Decimal:
         return amount_of(units, self.names.decimals[self.asset])

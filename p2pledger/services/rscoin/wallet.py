@@ -111,7 +111,7 @@ class Wallet:
         """
         party = self._party
         key = await key_named(party.client, party.names, payee)
-        return await self._pay(Output(key, await party.proved_units(amount)), once)
+        return await self._pay(Output(key, party.units(amount)), once)
 
     async def receive(self, receipt: bytes) -> Decimal:
         """Verify a receipt, take its notes, and return their amount.
@@ -138,7 +138,7 @@ class Wallet:
 
         They can never be spent again, so this raises InvalidInput ``not_redeemable`` if the account may not be paid.
         """
-        return await self._pay(Output(self._key, await self._party.proved_units(amount), self._party.account), once)
+        return await self._pay(Output(self._key, self._party.units(amount), self._party.account), once)
 
     async def collect(self) -> Decimal:
         """Redeem on the ledger the notes that earlier periods set aside, and return the amount.

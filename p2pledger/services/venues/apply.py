@@ -188,7 +188,6 @@ class _Run:
 
     async def _send(self, jobs: Sequence[_Job]) -> None:
         client = self._market.client
-        await client._prove_operations(operation for job in jobs for operation in job.operations)
         for attempts_left in reversed(range(_ATTEMPTS)):
             until = await client.final_height() + client.genesis.parameters.replay_window * 9 // 10
             signed = [self._signed(job, until) for job in jobs]

@@ -16,7 +16,6 @@ from typing import Final, TypeAlias, TypeVar
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
-from p2pledger.client.api.claims import NameClaim
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.engine.ledger.books import Books
@@ -194,7 +193,6 @@ class Plan:
         policy = Policy.of(key.public_key if key else entry.public_key or bytes(32))  # Without one, all steps wait.
         salt = salt_of("party", market.skeleton(name))
         account = self.accounts[name] = opened_account_id(sponsor, salt, policy.values())
-        self._client._claims.accept(NameClaim(account, name))  # No node has named it.
         market.add_party(DirectoryLine(account, name, ("venue",), entry.lei, entry.country, account), key)
         change = "open"
         with suppress(RequestFailed):
