@@ -17,7 +17,7 @@ from tests.access.offices import join_without_node
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.cluster.institutions.market import CASH as EUR
 from tests.cluster.institutions.market import KEEPER, issue_cash, market_in
-from tests.market.features.applications.probe import CASH, Probe
+from tests.market.features.applications.probe import Probe
 
 A, B = "broker-1", "broker-2"
 

@@ -281,8 +281,6 @@ def claw_back(
     second, receiver = map(remote.consortium.account, (approver, target))
     pool = _pool(remote, asset, sending.node)
     entries = _owned(remote, pool, owner, sending.node, pool.keeper if as_keeper else b"")
-    remote._claims.add_decimals(pool.asset, pool.decimals)
-    remote._claims.require_decimals(pool.asset)
     units = parse_amount(amount, pool.decimals, asset) if amount else sum(entry.amount for entry in entries)
     orders = build_seizure_orders(pool.asset, entries, units, (pool.regulator, second), receiver, _hash(document))
     sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)

@@ -20,7 +20,6 @@ from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, describe_node_faults, is_institution
 from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
-from p2pledger.client.api.claims import Claims
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
@@ -65,7 +64,7 @@ class RemoteNetwork:
             Consortium.load(directory), resolver=self.names_for, policy_keys=self._fetch_policy_keys
         )
         self.institution = _load_institution(directory)
-        self._named_node, self._claims = "", Claims(self.consortium.genesis)
+        self._named_node = ""
         if self.institution is not None:
             self._trust = self._trust_nodes(self.institution, node or _typed_node())
         if self.institution is None:

@@ -138,8 +138,8 @@ class LedgerBase:
         if confidential and reference:
             raise InvalidInput("a confidential transfer cannot carry a reference", code="usage")
         if confidential:
-            wallet, (named, units) = await self._wallet_for(source), await self._note_amount(asset, amount)
-            return await wallet.transfer(await self._proved_party(target), named, units, once=once, timeout_s=timeout_s)
+            wallet, (named, units) = await self._wallet_for(source), await self._amount_to_units(asset, amount)
+            return await wallet.transfer(await self._resolve_party(target), named, units, once=once, timeout_s=timeout_s)
         given = {"source": source, "target": target, "asset": asset, "amount": amount}
         if reference:
             given["reference"] = reference
@@ -164,8 +164,8 @@ class LedgerBase:
         """
         given = {"seller": seller, "buyer": buyer, "security": security, "quantity": quantity, "price": price}
         if confidential:
-            legs = [await self._note_amount(str(leg["asset"]), leg["amount"]) for _, leg in _trade_legs(given)]
-            deal = TradeTerms(await self._proved_party(seller), await self._proved_party(buyer), *legs[0], *legs[1])
+            legs = [await self._amount_to_units(str(leg["asset"]), leg["amount"]) for _, leg in _trade_legs(given)]
+            deal = TradeTerms(await self._resolve_party(seller), await self._resolve_party(buyer), *legs[0], *legs[1])
             return await settle_local_sides(
                 [await self._wallet_for(seller), await self._wallet_for(buyer)], deal, once, timeout_s
             )
@@ -177,7 +177,7 @@ class LedgerBase:
     ) -> Outcome:
         """Turn free units into confidential notes. The account and the amount of this step are public."""
         wallet = await self._wallet_for(who)
-        return await wallet.enter(*await self._note_amount(asset, amount), once=once, timeout_s=timeout_s)
+        return await wallet.enter(*await self._amount_to_units(asset, amount), once=once, timeout_s=timeout_s)
 
     @checks_arguments
     async def leave_pool(
@@ -185,7 +185,7 @@ class LedgerBase:
     ) -> Outcome:
         """Turn confidential notes into free units. The account and the amount of this step are public."""
         wallet = await self._wallet_for(who)
-        return await wallet.leave(*await self._note_amount(asset, amount), once=once, timeout_s=timeout_s)
+        return await wallet.leave(*await self._amount_to_units(asset, amount), once=once, timeout_s=timeout_s)
 
     @checks_arguments
     async def lodge_tickets(self, who: str, asset: str, *, timeout_s: float = 60.0) -> None:
@@ -216,17 +216,6 @@ class LedgerBase:
 
     async def _resolve_party(self, who: str) -> bytes:
         return await self._read_with_retry(lambda: self._resolver.run(partial(self._resolve_account, who)))
-
-    async def _proved_party(self, who: str) -> bytes:
-        """Resolve a party for a message that a wallet signs by itself, and so without the client's proofs."""
-        await self.client._prove_identifiers([account := await self._resolve_party(who)])
-        return account
-
-    async def _note_amount(self, asset: str, amount: FieldInput) -> tuple[bytes, int]:
-        """Convert a confidential amount. All assets are proved, so that the node does not learn which one it is."""
-        converted = await self._amount_to_units(asset, amount)
-        await self.client._prove_identifiers([converted[0], *(await self._resolver.base_names()).decimals])
-        return converted
 
     async def _wallet_for(self, who: str) -> Wallet:
         if self._open_wallet is None:
@@ -397,7 +386,6 @@ class LedgerBase:
     async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
         made = await self._resolver.run(partial(self._build_in_order, plain), _account_texts(plain))
         await warn_of_rivals(self.client, made)
-        await self.client._prove_operations(made)  # The caller may sign them without this client.
         return made
 
     async def operation(self, name: str, /, **fields: FieldInput) -> Operation:
@@ -663,7 +651,7 @@ async def fetch_all_names(client: Client) -> Names:
     listed = await fetch_accounts_by_name(client)
     accounts = {name: account for name, account in listed.items() if founders.get(name, account) == account} | founders
     nodes, imitated = await fetch_node_names(client), await accounts_shadowed_by_names(client, accounts)
-    names = client._with_claims(Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated))
+    names = Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated)
     return await names_with_accounts(client, names, TYPED_ARGUMENTS.get())
 
 

@@ -149,7 +149,7 @@ class RouteCalls(LedgerBase):
         ``no_route`` or ``too_expensive``, and then sends nothing.
         """
         transfer = await self._build_transfer(payer, payee, asset, amount, reference)
-        spent, limit = await self._amount_to_units(source, at_most)
+        _, limit = await self._amount_to_units(source, at_most)
         digest, route = payment_digest(transfer) if once else b"", None
         intent = TransactionIntent((), bytes(32), (), once, digest, digest)
         if once and (earlier := self.client.find_signed(once)):

@@ -14,7 +14,7 @@ from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.client.api.outcomes import Outcome, ProgressUpdate, outcomes_of
-from p2pledger.client.api.proving_client import ProvingClient
+from p2pledger.client.api.shared_reads import SharedReads
 from p2pledger.client.api.transaction_lookup import outcomes_from_index, outcomes_in_block
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -147,7 +147,7 @@ class ProgressStream(_Stream[ProgressUpdate]):
         return tuple(ProgressUpdate(None, outcome) for outcome in outcomes_of(message))
 
 
-class Submissions(ProvingClient):
+class Submissions(SharedReads):
     """The part of the client that submits transactions and receives their outcomes."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:

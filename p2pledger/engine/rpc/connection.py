@@ -277,7 +277,6 @@ class Connection:
                     trio.Event(),
                     "",
                 )
-                self._begin_session()
                 self._nursery.start_soon(self._run)
             self._is_suspended = False
             return True
@@ -424,9 +423,6 @@ class Connection:
     def _handle_notification(self, message: Message) -> bool:
         """Handle a message that is not an answer to a request. Return whether it is valid for a client to receive."""
         return False
-
-    def _begin_session(self) -> None:
-        """Called when a session has replaced the previous one, before any request is sent in it."""
 
     def _close(self) -> None:
         """Release a subclass's resources when the client is closed. The base class has none."""
