@@ -139,7 +139,9 @@ class LedgerBase:
             raise InvalidInput("a confidential transfer cannot carry a reference", code="usage")
         if confidential:
             wallet, (named, units) = await self._wallet_for(source), await self._amount_to_units(asset, amount)
-            return await wallet.transfer(await self._resolve_party(target), named, units, once=once, timeout_s=timeout_s)
+            return await wallet.transfer(
+                await self._resolve_party(target), named, units, once=once, timeout_s=timeout_s
+            )
         given = {"source": source, "target": target, "asset": asset, "amount": amount}
         if reference:
             given["reference"] = reference
