@@ -190,7 +190,6 @@ class Rounds:
                 break
             try:
                 operation = await self._operation(request, before)
-                await market.client._prove_operations([operation])  # A failure refuses this request alone.
                 made.append((request, operation))
                 if request.record:
                     last[request.chain or request.number] = request
