@@ -598,7 +598,7 @@ AFTER_USED_IDENTIFIER: Final = {
         "It was entered before, so do not send it again. 'p2pledger instruction correct' changes an unmatched "
         "instruction. Only a further trade gets a new --own-reference or --reference"
     ),
-    "enter_trading_order": "It was entered before, so do not send it again. Only a further order gets a new --reference",
+    "enter_trading_order": "It was entered before, so do not send it again. A further order needs a new --reference",
     "publish_value": "'p2pledger market correct-value' changes a published value (rules version 7)",
 }
 """The hint for ``identifier_used``, by operation.
