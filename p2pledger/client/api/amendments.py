@@ -11,6 +11,8 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 from p2pledger.primitives.responses.amendments import AMENDED_TERMS_VIEW, AmendedTerms
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.amendments import (
     TermVersions,
     encode_terms,
@@ -88,8 +90,29 @@ def require_separate_records(transactions: Iterable[Sequence[Operation]], noun: 
 
 async def fetch_terms(client: Client, kind: type[Any], key: Sequence[Any]) -> TermVersions:
     """Return the present terms of the record that an amendment with this key would replace."""
-    encoded = encode(tuple([field.encode(value) for field, value in zip(key_fields(kind), key, strict=True)]))
-    answer = await client.view(AmendedTerms, AMENDED_TERMS_VIEW, not issubclass(kind, Operation), kind.code, encoded)
-    if any(len(version) != len(term_fields(kind)) for version in answer.statement.versions):
+    [terms] = await fetch_all_terms(client, [(kind, key)])
+    if isinstance(terms, RequestFailed):
+        raise terms
+    return terms
+
+
+async def fetch_all_terms(
+    client: Client, records: Sequence[tuple[type[Any], Sequence[Any]]]
+) -> list[TermVersions | RequestFailed]:
+    """Return the present terms or the node's refusal for each kind and key, in one request."""
+    queries = []
+    for kind, key in records:
+        encoded = encode(tuple([field.encode(value) for field, value in zip(key_fields(kind), key, strict=True)]))
+        queries.append(("view", (AMENDED_TERMS_VIEW, (not issubclass(kind, Operation), kind.code, encoded))))
+    answers = await client.read_shared(ViewAnswer, queries)
+    return [
+        answer if isinstance(answer, RequestFailed) else _terms_in(answer, kind)
+        for (kind, _), answer in zip(records, answers, strict=True)
+    ]
+
+
+def _terms_in(answer: ViewAnswer, kind: type[Any]) -> TermVersions:
+    versions = unpack(AmendedTerms, answer.statement).versions
+    if any(len(version) != len(term_fields(kind)) for version in versions):
         raise PeerFault("the node returned the terms of another kind of record", code="malformed")
-    return answer.statement.versions
+    return versions

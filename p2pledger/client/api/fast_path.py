@@ -5,17 +5,20 @@ books and keys once, usually all in one request, and then needs no task switch f
 after all calls of its group, and is forgotten with the group, so no call sees an older state than it would alone.
 
 The fast path reports no errors. It declines a call that is invalid, has an abbreviation, or is completed from a record
-other than a book. It declines a whole group if the node is not current. ``LedgerBase`` then takes the general path.
+other than a book, an offer or the terms that its only operation amends. It declines a whole group if the node is not
+current. ``LedgerBase`` then takes the general path.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
+from p2pledger.client.api.amendments import fetch_all_terms
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.expected_terms import with_expected_terms
@@ -27,21 +30,24 @@ from p2pledger.client.api.own_sides import (
     with_leg_count,
 )
 from p2pledger.client.api.prefixes import is_full_id
-from p2pledger.client.api.references import lookup_plan
+from p2pledger.client.api.references import account_prefixes, lookup_plan
 from p2pledger.client.api.resolver import Resolver
 from p2pledger.client.api.shared_reads import READ_AHEAD_TTL_S, ReadAhead, ReadRequest
 from p2pledger.client.api.upgrade_risks import UPGRADE_OPERATIONS
 from p2pledger.engine.rpc.batching import Batcher
-from p2pledger.engine.rpc.connection import ConnectionLost
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed
 from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 from p2pledger.primitives.notation.parser import try_parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.schema.amendments import TermVersions, with_guard
 from p2pledger.primitives.schema.forms import Account, Operation
 from p2pledger.primitives.text.amounts import parse_amount
 from p2pledger.primitives.text.typed_text import ignore_note
@@ -65,6 +71,12 @@ class PreparedCall:
     keypairs: Sequence[Keypair] = ()
     fee_age_s: float = 0.0
     """How long the fee that was read with the call may be used."""
+
+
+class _PresentTerms(NamedTuple):
+    versions: TermVersions
+    can_guard: bool
+    now_ms: int
 
 
 class Lookups:
@@ -96,7 +108,16 @@ class _GroupNames(Names):
 
 def is_eligible(call: PlainCall) -> bool:
     """Return whether the fast path may be able to prepare a call. Raises InvalidInput ``unknown_operation``."""
+    if len(call) == 1 and _is_amendment(call[0][0]):
+        plan, fields = lookup_plan(call[0][0]), call[0][1]
+        is_abbreviated = account_prefixes([fields.get(field) for field in plan.account_fields])
+        return plan.is_self_contained and not is_abbreviated and "replaced_digest" not in fields
     return all(_is_eligible(name) and not (name == _ORDER and fields.get("replaces")) for name, fields in call)
+
+
+@lru_cache(1_024)
+def _is_amendment(name: str) -> bool:
+    return operation_kind(name).amends is not None
 
 
 @lru_cache(1_024)
@@ -172,20 +193,46 @@ class FastPath:
     async def _build_all(self, calls: Sequence[PlainCall], lookups: Lookups, base: Names) -> list[PreparedCall | None]:
         """Build the calls. Those whose lists or records name further parties are built again after one more read."""
         names = _GroupNames({}, base.decimals, keys=base.keys, found=lookups.accounts)
+        amendments = await self._read_terms(calls, names)
+
+        def build(at: int) -> PreparedCall | None:
+            if at in amendments:
+                return _build_amendment(calls[at], names, amendments[at])
+            return _build(calls[at], names, lookups)
+
         prepared = []
         incomplete = []
-        for at, call in enumerate(calls):
+        for at in range(len(calls)):
             misses = len(names.missed)
-            prepared.append(_build(call, names, lookups))
+            prepared.append(build(at))
             if len(names.missed) > misses:
                 incomplete.append(at)
         if incomplete:
             lookups.accounts |= await self._resolver.find_accounts(set(names.missed))
         for at in incomplete:
             names.missed.clear()
-            built = _build(calls[at], names, lookups)
+            built = build(at)
             prepared[at] = None if names.missed else built
         return prepared
+
+    async def _read_terms(self, calls: Sequence[PlainCall], names: Names) -> dict[int, _PresentTerms | None]:
+        """Return the present terms for each call that is an amendment; None if it needs the general path."""
+        found: dict[int, _PresentTerms | None] = {
+            at: None for at, call in enumerate(calls) if _is_amendment(call[0][0])
+        }
+        records = {}
+        for at in found:
+            [(name, fields)] = calls[at]
+            with suppress(InvalidInput):
+                if (key := parse_key(operation_kind(name), fields, names)) is not None:
+                    records[at] = operation_kind(name), key
+        if records:
+            clock = self._client.signing_clock
+            can_guard = await clock.is_in_force(Gate.GUARDED_AMENDMENTS)
+            for at, terms in zip(records, await fetch_all_terms(self._client, [*records.values()]), strict=True):
+                if not isinstance(terms, RequestFailed):
+                    found[at] = _PresentTerms(terms, can_guard, clock.now_ms())
+        return found
 
     async def _complete_sides(
         self, calls: Sequence[PlainCall], prepared: list[PreparedCall | None], defaults: SideDefaults
@@ -331,6 +378,17 @@ def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | No
     except Exception:  # The general path raises it again, for this caller alone.
         return None
     return prepared
+
+
+def _build_amendment(call: PlainCall, names: Names, present: _PresentTerms | None) -> PreparedCall | None:
+    if present is None:
+        return None
+    [(name, fields)] = call
+    try:
+        made = parse_amendment(operation_kind(name), fields, names, os.urandom(16), present.versions, present.now_ms)
+    except Exception:  # The general path raises it again, for this caller alone.
+        return None
+    return PreparedCall([with_guard(made, present.versions) if present.can_guard else made])
 
 
 def named_signers(operations: Sequence[Operation], rules: int) -> list[bytes]:

@@ -154,7 +154,7 @@ async def _find_prefix_matches(client: Queries, kind: str, digits: str) -> tuple
 
 async def names_with_accounts(client: Queries, names: Names, given: object) -> Names:
     """Return ``names`` extended to resolve the account prefixes and sub-accounts in a text, or in nested texts."""
-    if not (prefixes := _account_prefixes(given)):
+    if not (prefixes := account_prefixes(given)):
         return names
     from p2pledger.engine.rpc.connection import RequestFailed
 
@@ -181,14 +181,15 @@ def _account_prefix_pattern() -> re.Pattern[str]:
     return re.compile(rf"\b[0-9a-f]{{{MIN_ACCOUNT_DIGITS},63}}\b")
 
 
-def _account_prefixes(given: object) -> list[str]:
+def account_prefixes(given: object) -> list[str]:
+    """Return the parts of a text, or of nested texts, that may abbreviate an account or name a sub-account."""
     if isinstance(given, str):
         prefixes = _account_prefix_pattern().findall(given.lower())
         if "/" in given:  # BROKER/CUSTOMER, alone or in a list of legs
             prefixes += [each.strip() for each in {given, *re.split("[,;]", given)} if each.count("/") == 1]
         return prefixes
     items = given if isinstance(given, list | tuple) else given.values() if isinstance(given, Mapping) else ()
-    return [digits for item in items if item for digits in _account_prefixes(item)]
+    return [digits for item in items if item for digits in account_prefixes(item)]
 
 
 def record_kinds(kind: type[Operation]) -> dict[str, str]:
