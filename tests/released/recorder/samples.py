@@ -35,6 +35,8 @@ import trio
 from typer.testing import CliRunner
 
 from p2pledger import sync
+from p2pledger.client.access.founding import FoundingFile
+from p2pledger.client.access.institution import Institution
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.outbox import Outbox, OutboxEntry
 from p2pledger.cli.app import app
@@ -188,7 +190,7 @@ def write_founding_files(facts):
     variants = {
         "default": ("", ""),
         "restricted": ("--access restricted", ""),
-        "no-rules": ("", "rules"),
+        "no-rules": ("--access open", "rules"),
         "no-access": ("", access),
         "no-rules-or-access": ("", f"rules|{access}"),
     }
@@ -201,7 +203,9 @@ def write_founding_files(facts):
         text, count = re.subn(rf"(?m)^({omitted}) = .*\n", "", file.read_text())
         assert count == len(re.findall(r"\w+", omitted))
         file.write_text(text)
-        run(f"genesis sign {file} --out {stem}.signature", "founder")
+        founder = Institution.load(Path("founder"))  # The command refuses to sign a file that omits these lines.
+        signature = FoundingFile.load(file).sign_as_founder(founder.card, founder.keypairs())
+        Path(f"{stem}.signature").write_bytes(signature.encode())
         run(f"genesis assemble {file} {stem}.signature --out {stem}.json")
         run("node init Client --kind client", "client")
         run(f"node join {stem}.json", "client")
