@@ -196,7 +196,12 @@ class Pairing:
                     rivals.add(trade, f"trade {trade.reference} of the counterparty's file")
             for row, trade in rows if rivals else ():
                 if market.firm(trade.own) == firm and (name := rivals.find_similar(trade)):
-                    self.refuse(row, trade, f"{name} may be this trade, with other terms. Correct the wrong one")
+                    cause = f"{name} may be this trade, with other terms"
+                    if sender.has_open_draft(trade.salt, trade.operations()):  # A refusal would not withdraw it.
+                        detail = f"{cause}. If it is, decline this row's draft"
+                        self._staging.note_discrepancy(row, "conflicting", trade.reference, detail, trade.id)
+                    else:
+                        self.refuse(row, trade, f"{cause}. Correct the wrong one")
 
     def _rivals_of(self, firm: bytes, sender: Sender) -> NearTrades:
         """Return the trades and drafts that a firm's counterparties have stated, and that no row has taken."""
