@@ -1473,6 +1473,20 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
             ("switch",),
         )),
+        (10, 2, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 0, 35),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("list", 1, 16, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+            ("switch",),
+            ("list", 0, 32, False, ("text", 1, 32)),
+            ("bytes or nothing", 32),
+        )),
     ),
     136: (  # set_priority
         (8, 0, (

@@ -227,13 +227,12 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             parameters += _on_parameters(kind)
             continue
         may_lack = is_optional_field(kind, item)
-        may_lack |= operation == "correct_instruction" and item.name not in ("instruction", "by")
         explained = _option_help(kind, item, whole_units=whole_units)
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
         if kind.amends:
             explained = explained.replace("Default:", "Kept if omitted; at first:")
-        if is_term(kind, item) and not has_first_value(kind, item):
+        if is_term(kind, item) and not has_first_value(kind, item) and operation != "correct_instruction":
             explained += " Required at first."
         metavar = SWITCH if isinstance(item, Switch) else placeholder(item)
         option = typer.Option(*option_names(operation, item), metavar=metavar, help=explained, show_default=False)

@@ -26,6 +26,7 @@ from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals,
 from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
 from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
+from p2pledger.client.api.places import require_places_in_force
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
@@ -448,6 +449,7 @@ class LedgerBase:
             if (kind := operation_kind(name)).amends:
                 given, known = await expand_references(self.client, names, name, fields)
                 made.append(await build_amendment(self.client, kind, given, known, os.urandom(16), earlier=made))
+                await require_places_in_force(self.client, made[-1])
             else:
                 made.append(await self._build_operation(name, fields, names))
         return await with_expected_terms(self.client, made, is_draft=is_draft)
@@ -464,7 +466,7 @@ class LedgerBase:
             operation = try_parse_operation(name, plain, names, say, salt) or parse_with_defaults(
                 name, plain, lambda fields: parse_operation(name, fields, replace(names, say=say), salt)
             )
-        if plan.name in ("instruct", "correct_instruction"):
+        if plan.name == "instruct":
             return await SideDefaults().apply(self.client, operation, plain)
         return operation
 

@@ -27,7 +27,6 @@ _T = TypeVar("_T")
 IMPLIED_FIELDS: Final = {
     "cancel_trading_order": ("", "by"),
     "cast_ballot": ("", "asset"),
-    "correct_instruction": ("", "trade_day settle_day legs"),
     "enter_trading_order": ("replaces", "by book side quantity price"),
     "halt_book": ("", "by"),
     "instruct": ("", "origin tolerance leg_count"),

@@ -304,10 +304,11 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
 
     if operation == "correct_instruction":
         identifier = await resolve_identifier(client, INSTRUCTION_KIND, fields.get(INSTRUCTION_KIND, ""))
-        terms = (await client.instruction_terms(identifier)).statement
+        terms = (await client.instruction_terms(identifier)).statement  # It also reports an unknown instruction.
         if fields.get("counterparty") and "legs" not in fields:
             terms = _with_counterparty(terms, names, fields["counterparty"])
-        return correction_fields(terms) | fields
+            return {**fields, "legs": correction_fields(terms)["legs"]}
+        return fields
     fields = await _add_sale_asset(client, operation, fields)
     if operation == "reveal_secret":
         await require_reveal_due(client, names, fields)

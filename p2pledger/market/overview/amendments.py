@@ -27,7 +27,8 @@ from p2pledger.market.features.recovery.rules import GuardiansChange, guardians_
 from p2pledger.market.features.repo.rows import AgreementRow
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.frozen_records import replace
@@ -37,6 +38,7 @@ from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.channels import OpenChannel
 from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.market.fails import AllowPartial, SetFailRules
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction
 from p2pledger.primitives.market.instruments import Describe, SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.money import AuthoriseMoney, LockedTrades, Quarantine
@@ -112,6 +114,14 @@ def _consent(books: Books, account: bytes, instruction: bytes, asset: bytes) -> 
     return if_present(books.row(PartialConsent, PartialConsent.key(account, scope)))
 
 
+def _instruction(books: Books, identifier: bytes) -> Sequence[object]:
+    if (row := books.row(InstructionRow, identifier)) is None:
+        return ()
+    legs = legs_of(books, identifier) if row.leg_count <= MAX_CORRECTED_LEGS else ()
+    days = {"trade_day": row.trade_day, "settle_day": row.settle_day}
+    return (SimpleNamespace(reference=row.reference, **days, calendar=row.calendar, legs=legs),)
+
+
 def _book(books: Books, venue: bytes, symbol: str) -> Sequence[object]:
     row = books.row(BookRow, BookRow.key(book_id(venue, symbol)))
     return () if row is None or row.phase is BookPhase.DELISTED else (row,)
@@ -140,6 +150,7 @@ PRESENT_TERMS: Final[Mapping[type[Any], TermsReader]] = {
     AllowPartial: _consent,
     AnnounceAction: _action,
     AuthoriseMoney: lambda books, asset: if_present(books.row(Money, asset)),
+    CorrectInstruction: _instruction,
     Describe: lambda books, asset: if_present(books.row(InstrumentRow, asset)),
     IssueClaim: _claim,
     JoinMarket: _membership,
@@ -166,6 +177,14 @@ PRESENT_TERMS: Final[Mapping[type[Any], TermsReader]] = {
 def _reads_party(read: Reading, party: bytes) -> object:
     row = read.scope.books.row(Party, party)
     return row is None or read.scope.may_read_any((party, row.sponsor)) or read.scope.may_read_row(Party.table, party)
+
+
+def _reads_instruction(read: Reading, identifier: bytes) -> object:
+    books, row = read.books, read.books.row(InstructionRow, identifier)
+    if row is None or not read.scope.may_read(row.by):
+        return False
+    is_large = row.leg_count > MAX_CORRECTED_LEGS
+    return is_large or len(visible_legs(read.scope, books, identifier, row)) == len(legs_of(books, identifier))
 
 
 def _reads_margin(read: Reading, contract: bytes) -> object:
@@ -206,6 +225,7 @@ def _is_anybody(read: Reading, *_: object) -> object:
 
 _MAY_READ: Final[Mapping[type[Any], Callable[..., object]]] = {
     AgreeMargin: _reads_margin,
+    CorrectInstruction: _reads_instruction,
     JoinMarket: _reads_membership,
     RegisterParty: _reads_party,
     ServiceBond: _reads_bond,

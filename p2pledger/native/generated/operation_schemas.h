@@ -1798,7 +1798,27 @@ static const struct field FIELDS_135_2[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
     {FIELD_SWITCH, 0, 0, 0},
 };
-static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {FIELDS_135_1, 8, 8, 1}, {FIELDS_135_2, 9, 10, 2}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_135_3[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_LIST, 5, 1, 16},
+        {FIELD_RECORD, 0, 0, 4},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {FIELDS_135_1, 8, 8, 1}, {FIELDS_135_2, 9, 10, 2}, {FIELDS_135_3, 10, 12, 2}, {NULL, 0, 0, 0}};
 
 /* set_priority */
 static const struct field FIELDS_136_0[] = {

@@ -20,9 +20,10 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, in_smallest_units, since, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 
 __all__ = [
     "INSTRUCTION_OPERATIONS",
@@ -220,6 +221,7 @@ class CorrectInstruction(Operation):
     article = _SETTLEMENT_ARTICLE
     command = Command("instruction correct", "Correct an unmatched instruction; omitted terms stay.")
     work = Work(6_000, per_byte=3)
+    amends = Amends(key=("instruction",), own=("by", "counterparty", "venue", "otc"))
 
     instruction: Reference
     by: Account
@@ -240,6 +242,8 @@ class CorrectInstruction(Operation):
     """The venue at which the trade was made. Without this and ``otc``, the place of trade stays."""
     otc: Annotated[bool, since(9)] = False
     """Declares that the trade was made at no venue."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,7 @@ from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.channels import OpenChannel
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible
 from p2pledger.primitives.market.fails import AllowPartial, PenaltyRate, SetFailRules
+from p2pledger.primitives.market.instructions import CorrectInstruction, Leg
 from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules, SetVenue
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.money import AuthoriseMoney, LockedTrades, MoneyKind, Quarantine
@@ -59,7 +60,7 @@ from tests.market.market_world import (
     opened,
 )
 from tests.market.small_market import key
-from tests.market.trading import TODAY
+from tests.market.trading import TODAY, dvp, instruct
 
 ALICE, BOB, CAROL, DAVE, BROKER, ISSUER = map(account, ("alice", "bob", "carol", "dave", "broker", "issuer"))
 CSDC, OPERATOR, AUDITOR, SSE, PBOC, ICBC = map(account, ("csdc", "operator", "auditor", "sse", "pboc", "icbc"))
@@ -71,6 +72,7 @@ NAMES = Names(
 LATER_MS = START_MS + 30 * DAY_MS
 SATURDAY = TODAY + 5
 LOAN = agreed(publishers=("auditor",), **loan())
+SIDE = instruct("alice", dvp(), "bob", settle_day=TODAY + 2)
 BONDS, SHARES = ((Eligible(asset, read_rate("5%")),) for asset in (BOND, SHARE))
 SEATS = (Validator(key("foreign").public_key, 1, "foreign"),)
 
@@ -280,6 +282,15 @@ CASES = (
             "money": OTHER_CASH, "publishers": (BOB,), "rates": (PenaltyRate("all", read_rate("0.2%")),),
             "cash_rate": read_rate("0%"), "greatest_age": 0, "buy_in_days": 0, "retry_minutes": 0,
         },
+    ),
+    Case(
+        CorrectInstruction(SIDE.id, ALICE, "T-9", TODAY, TODAY + 3, "ONE", (Leg(ALICE, BOB, BOND, 7),)),
+        "alice",
+        {
+            "reference": "", "trade_day": TODAY - 3, "settle_day": TODAY + 4, "calendar": "",
+            "legs": (Leg(ALICE, BOB, BOND, 8),),
+        },
+        before=((SIDE, "alice"),),
     ),
     Case(AllowPartial(ALICE, True, b"", BOND, 40), "alice", {"on": False, "least": 0}),
     Case(

@@ -70,7 +70,7 @@ REPLACES_NO_TERMS = {
         transfer_notes leave_pool seize_note activate_rules
     """,
     "it states one whole choice": "appoint_proxy cast_ballot cast_vote elect vote_in_campaign",
-    "it has its own completion from the record": "correct_instruction enter_trading_order set_policy",
+    "it names the order or the version that it replaces": "enter_trading_order set_policy",
     "its only term is required in a proposal file": "set_bylaw",
 }
 """The operations and changes that have optional fields and are no amendments, by the reason."""
