@@ -92,7 +92,7 @@ def do_business(network):
         repeat = ledger.transfer("broker-1", "Bob", CASH, "1.50", once=key)
         assert (repeat, repeat.is_repeat, ledger.find_outcome("broker-1", key)) == (first, True, first)
     header = Block.decode(network.admin.client.block(first.height).block).header
-    [transfer] = draft.transaction.operations
+    [transfer] = [each for each in draft.transaction.operations if isinstance(each, Transfer)]
     assert (transfer.target, transfer.amount, first.time_ms) == (network.bob.account, 300, header.time_ms)
     assert gains(network, before) == [3.5, 7, 0]
 
@@ -258,6 +258,12 @@ def test_a_false_height_neither_stalls_a_client_nor_lengthens_a_transaction_s_li
     with sync.connect(network.office) as ledger:
         paid = ledger.transfer("broker-1", "Bob", CASH, 1).check()
         assert paid.height <= ledger.read_barrier() == ledger.client.seen_height <= paid.height + 1
+
+
+async def test_a_false_status_does_not_move_the_start_of_a_stream(network, wire):
+    wire.lies[network.liar] = changing(lambda value: value + 1_000 if type(value) is int else value)
+    async with connect(network.office) as ledger:
+        assert await ledger.events("broker-1", after="now").start.height() <= await ledger.client.final_height()
 
 
 def test_a_liar_and_a_laggard_do_not_hide_the_client_s_own_payment(network, wire):

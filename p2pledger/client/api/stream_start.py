@@ -68,6 +68,8 @@ class StreamStart:
             await self.height()
 
     async def _find_height(self) -> int:
+        if not self._client._trusts_node and self._known_height is not None:
+            return self._seen_height  # Nobody can confirm the ages of its blocks, and false ones could hide a payment.
         height = await self._client.final_height()
         is_late = self._elapsed_ms() > _PROMPT_MS
         earlier: list[int] = []

@@ -127,7 +127,11 @@ class Failover(Connection):
     async def _note_first_height(self) -> None:
         """Read the node's final height, so that ``_known_height`` has one before any other request."""
         with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
-            self._first_height = await self._status_height()
+            if self._trusts_node:
+                self._first_height = await self._status_height()
+            else:
+                await self._read_once("current", (), 0)
+                self._first_height = self.seen_height
 
     @property
     def _known_height(self) -> int | None:
