@@ -345,6 +345,7 @@ def send_operation(
     from p2pledger.client.api.amendments import build_amendment
     from p2pledger.client.api.expected_terms import with_expected_terms
     from p2pledger.client.api.expiry import with_expiry
+    from p2pledger.client.api.hash_locks import require_deliverable
     from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
     from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
@@ -406,6 +407,7 @@ def send_operation(
                 override = "write a --draft and send it with 'draft send --accept-risk'"
                 confirm(await upgrade_risks(client, [operation], warn), is_accepted=simulate, override=override)
                 payer, keypairs = await _signing(client, remote, operation, names, sign)
+                await require_deliverable(client, [operation], keypairs)
             except InvalidInput:
                 if repeat := await find_repeated(
                     client, remote, once, request, sign[0] if sign else texts.get("by", "")
