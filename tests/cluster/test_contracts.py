@@ -76,8 +76,8 @@ async def test_contracts_run_from_signature_to_end() -> None:
     async with Cluster(4, seed=7, processes=PROCESSES) as cluster:
         ledger = await cluster.ledger("broker-1")
         people = [f"broker-{number}" for number in range(1, 7)]
-        for name, value in (("SHIBOR", "0.04"), ("ACME", "57.25")):
-            (await ledger.do("publish_value", by="CSDC", name=name, day=after(0), value=value)).check()
+        for name, days, value in (("SHIBOR", 182, "0.04"), ("SHIBOR", 362, "0.04"), ("ACME", 30, "57.25")):
+            (await ledger.do("publish_value", by="CSDC", name=name, day=after(days), value=value)).check()
         bond = await agreed(ledger, loan(), "broker-1", "broker-2")
         swap = await agreed(ledger, SWAP, "broker-1", "broker-3", "CSDC")
         option = await agreed(ledger, OPTION, "broker-1", "broker-3", "CSDC")

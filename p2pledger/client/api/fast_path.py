@@ -23,6 +23,7 @@ from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
+from p2pledger.client.api.hash_locks import OPEN_ESCROW
 from p2pledger.client.api.own_sides import (
     PLAIN_TRADE,
     SideDefaults,
@@ -123,7 +124,7 @@ def _is_amendment(name: str) -> bool:
 @lru_cache(1_024)
 def _is_eligible(name: str) -> bool:
     plan, kind = lookup_plan(name), operation_kind(name)
-    if kind.amends or kind.__name__ in UPGRADE_OPERATIONS:
+    if kind.amends or kind.__name__ in (*UPGRADE_OPERATIONS, OPEN_ESCROW):
         return False
     return plan.is_self_contained or name == _ORDER
 

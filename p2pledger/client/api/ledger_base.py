@@ -20,6 +20,7 @@ from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
 from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, account_fields, is_eligible, named_signers
 from p2pledger.client.api.frozen import fetch_frozen
+from p2pledger.client.api.hash_locks import require_deliverable
 from p2pledger.client.api.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
@@ -345,7 +346,9 @@ class LedgerBase:
             await warn_of_rivals(self.client, made)
             named = named_signers(made, self._resolver.understood_rules)
             accounts = named or await _fetch_required_signers(self.client, made)
-            return PreparedCall(made, accounts, await self._resolver.keys(accounts, names, known_keys))
+            keypairs = await self._resolver.keys(accounts, names, known_keys)
+            await require_deliverable(self.client, made, keypairs)
+            return PreparedCall(made, accounts, keypairs)
 
         with allow_stale_while_preparing():
             return await self._resolver.run(prepare, _account_texts(plain), to_sign=True)

@@ -1,10 +1,12 @@
 """Alice has a call at 50.00. It pays by the price of its expiry day, whenever that is published."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from p2pledger.market.features.contracts.rows import ContractStatus
+from p2pledger.oversight.reports.trail.contracts import executions_of
 from p2pledger.primitives.market.contracts import AgreeMargin, EndContract, PublishValue
 from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_text
@@ -93,6 +95,16 @@ def test_without_a_calendar_the_publisher_shows_whether_a_weekend_has_prices(nex
     close(world, contract, FRIDAY, "52")
     close(world, contract, next_day, "59")
     assert (row_of(world, contract).status, gain(world)) == (ContractStatus.ENDED, paid)
+
+
+def test_the_audit_trail_recomputes_a_fixing_on_a_closed_day():
+    contract = bought(world := founded(), SUNDAY, age=0, calendar="MF")
+    close(world, contract, FRIDAY, "52")
+    before = world.version
+    world.wait_until(at(SUNDAY))
+    header = SimpleNamespace(height=world.height, time_ms=world.now_ms, protocol_version=world.rules_version)
+    executions = executions_of(contract, header, before, world.books)
+    assert [each.value for execution in executions for each in execution.observed] == ["52"]
 
 
 def test_margin_moves_on_an_older_mark_while_the_fixing_waits():
