@@ -16,6 +16,7 @@ from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.snapshots import World, finish, prepare, put_back, remove, snapshots_in, take
 from p2pledger.engine.storage import writer
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from tests.cluster.waiting import wait_at_rest
 from tests.polling import await_until
@@ -25,7 +26,7 @@ BOND = "CND100000017@CSDC"
 NODES = ("CCDC", "CSDC", "VENUE-A")
 
 
-async def sell(ledger: Ledger, quantity: int, *, once: str = "") -> bytes:
+async def sell(ledger: Ledger, quantity: int, *, once: str = NO_KEY) -> bytes:
     """broker-1 sells bonds to broker-2; the identifier of the transaction."""
     price = f"{quantity}.00 CNY@ICBC"
     return (await ledger.trade("broker-1", "broker-2", BOND, quantity, price=price, once=once)).check().id

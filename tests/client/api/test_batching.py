@@ -15,6 +15,7 @@ from p2pledger.client.api.client import NotFinalInTime, RequestFailed
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.rpc import batching
 from p2pledger.market.serving import queries as serving
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from p2pledger.primitives.responses.queries import PartyAnswer
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, register, requests_of, send_transfer
@@ -271,7 +272,7 @@ async def test_every_call_settles_once_while_its_node_is_lost():
             for number in range(4):
                 if (task, number) == (0, 2):
                     await cluster.kill(ledger.client.node.name)
-                (await send_transfer(ledger, once=f"{task} {number}" if task % 2 else "")).check()
+                (await send_transfer(ledger, once=f"{task} {number}" if task % 2 else NO_KEY)).check()
 
         assert await gather(*map(repeat, range(50))) == [None] * 50
         assert await bonds(ledger, "broker-2") == before + 200

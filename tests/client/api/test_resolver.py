@@ -9,6 +9,7 @@ from p2pledger.client.api.client import RequestFailed, TimedOut
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.bench.capacity_vote import put_in_force
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember
 from tests.client.api.market_calls import (
@@ -213,7 +214,7 @@ async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
     async with local_cluster(profile="public", engine="simplex") as cluster:
         ledger, other = await cluster.ledger(), await cluster.ledger()
         before = await bonds(ledger, "broker-2")
-        for once in ("", "T-1"):
+        for once in (NO_KEY, "T-1"):
             height = (await send_transfer(ledger, once=once and "T-0")).check().height
             while (await send_transfer(other, "broker-3")).check().height < height + 15:
                 pass

@@ -9,6 +9,7 @@ import anyio
 import pytest
 
 from p2pledger import InvalidInput, aio, allow_stale, sync
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.replication import MachineFailed, Payment, ReplicaStopped, TimedOut
 from tests.client.replica.journal import Journal
 from tests.polling import wait_until
@@ -38,7 +39,7 @@ def test_messages_in_an_outage_give_only_advice_that_applies(outage):
     cluster, _, replica = outage
     cluster.kill("CCDC")
     wait_until(lambda: replica.inner._feed.last_fault, timeout_s=50, interval_s=0.1)
-    for once, advice in ("", "Without once"), ("b", "Repeat the call with the same once"):
+    for once, advice in (NO_KEY, "Without once"), ("b", "Repeat the call with the same once"):
         with pytest.raises(TimedOut, match=f"^(?!.*(running|Connect again)).*It may still be applied. {advice}"):
             replica.submit(b"b", once=once, timeout_s=0.01)
 

@@ -24,6 +24,7 @@ from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.primitives.chain.transactions import SignedTransaction, sign_bundle
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.drafts import without_stamp
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
@@ -40,7 +41,8 @@ from tests.services.web.conftest import CNY, Web, bearer, keypair, served, serve
 def payments(cluster: Cluster, count: int, amount: str = "0.01", **changes) -> list[bytes]:
     draft = cluster.ledger("broker-1").draft("transfer", source="broker-1", target="broker-2", asset=CNY, amount=amount)
     key = keypair(cluster, "broker-1")
-    return [replace(draft.transaction, salt=os.urandom(16), **changes).sign([key]) for _ in range(count)]
+    body = replace(draft.transaction, operations=without_stamp(draft.transaction.operations))
+    return [replace(body, salt=os.urandom(16), **changes).sign([key]) for _ in range(count)]
 
 
 def listed(transactions: list[bytes]) -> bytes:

@@ -177,7 +177,7 @@ def test_a_draft_of_a_booked_trade_needs_to_be_declared_separate(cluster: Cluste
 
     def draft(salt: bytes) -> Draft:
         fields = terms | {"legs": legs, "salt": salt * 16}
-        [made] = ledger.draft("instruct", **fields).transaction.operations
+        made = ledger.operation("instruct", **fields)
         affirmation = {"instruction": made.id, "account": "broker-2", "legs": made.digest}
         return ledger.draft_of([("instruct", fields), ("affirm", affirmation)])
 
