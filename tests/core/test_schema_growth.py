@@ -246,11 +246,12 @@ def test_random_and_damaged_encodings_are_read_alike(scan):
 
 @pytest.mark.parametrize("kind", [Define, RegisterParty])
 def test_a_name_of_more_than_64_bytes_needs_rules_version_4(kind):
-    at = [field.name for field in kind.form].index("name")
+    names = [field.name for field in kind.form]
+    at, first_count = names.index("name"), len(set(names) - {"changed_terms", "replaced_digest"})
     for name, version in (("x" * 64, 1), ("中" * 21 + "xx", 4), ("x" * 200, 4)):
         values = form_values.values(kind.form, random.Random(1))
         values[at] = name
-        assert kind(*values).min_rules_version() == version
+        assert kind(*values[:first_count]).min_rules_version() == version
 
 
 def record(annotations, *bases, **defaults):

@@ -22,7 +22,7 @@ def new_key():
 
 
 def policy(key, version=1):
-    return f"1 of {key.public_key.hex()} version {version}"
+    return f"1 of {key.checked_public_key} version {version}"
 
 
 async def ledger_with(cluster, *keys, node=""):

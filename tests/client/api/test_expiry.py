@@ -15,5 +15,5 @@ def test_a_duration_counts_from_now_and_other_text_stays(field):
 
 def test_every_future_time_takes_a_duration():
     times = {field.name for kind in OPERATIONS_BY_NAME.values() for field in kind.form if isinstance(field, TimeMs)}
-    # Two lie in the past, and all parties of a trade across ledgers must state the same deadline.
-    assert times - {"as_of_ms", "checkpoint_ms", "deadline_ms"} == set(DEADLINE_FIELDS)
+    # Three lie in the past, and all parties of a trade across ledgers must state the same deadline.
+    assert times - {"as_of_ms", "checkpoint_ms", "made_ms", "deadline_ms"} == set(DEADLINE_FIELDS)

@@ -109,7 +109,8 @@ def test_changing_any_term_of_the_ledger_changes_both_languages_and_the_head():
         {"eligible": (Eligible(SHARE, read_rate("10.0000001%")),)},
     ]  # fmt: skip
     contracts = [{"by": C}, {"other": C}, {"publishers": ()}, {"publishers": (C, A)}, {"greatest_age": 6}]
-    assert {name for each in margins for name in each} | {"text_hash"} == {each.name for each in AgreeMargin.form}
+    not_terms = {"text_hash", "changed_terms", "replaced_digest"}
+    assert {name for each in margins for name in each} | not_terms == {each.name for each in AgreeMargin.form}
     covered = {name for each in contracts for name in each} | {"salt", "terms", "text_hash"}
     assert covered == {each.name for each in AgreeContract.form}
     others = [plain, replace(plain, margin=None), replace(plain, network_id=A)]

@@ -14,11 +14,11 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.queries import answer_or_refuse
 from p2pledger.market.serving.queries import prepare
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.messages import Query
+from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.queries import BlockAnswer, RowAnswer, ViewAnswer
+from p2pledger.primitives.responses.queries import CLOCK_QUERY, BlockAnswer, ClockAnswer, RowAnswer, ViewAnswer
 from p2pledger.services.fix.gateway import post_trade
 from p2pledger.services.fix.gateway.config import load_config
 from p2pledger.services.fix.gateway.market import Market as FixMarket
@@ -61,6 +61,8 @@ class WorldClient(Client):
 
     async def _read(self, kind, arguments):
         world, query = self.world, Query(1, kind, arguments)
+        if kind == CLOCK_QUERY:  # A node answers this one outside the market's code.
+            return Answer(1, "", ClockAnswer(world.height, world.now_ms, world.rules_version).values())
         state = SimpleNamespace(
             genesis=world.genesis,
             final_height=world.height,

@@ -3,12 +3,12 @@
 import json
 from contextlib import closing
 from dataclasses import replace
-from datetime import timedelta
+from datetime import date, timedelta
 
 import pytest
 
 from p2pledger.client.access.consortium import Consortium
-from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.conditions.published import MAX_CLOSED_DAYS, PublishedValue
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.trail.proof import check_trail, read_records
@@ -23,11 +23,22 @@ from tests.oversight.reports.conftest import CASH, Market, at_noon
 from tests.oversight.reports.trails import changes, rewritten
 
 
+@pytest.fixture(scope="module", params=[pytest.param(9, marks=pytest.mark.slow), 10])
+def rules(request):
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def loan(tmp_path_factory):
+def rate_day(rules):
+    """The day of the rate to which day 2 resets. Under rules version 9 an earlier day's will do."""
+    return 0 if rules == 9 else 2
+
+
+@pytest.fixture(scope="module")
+def loan(tmp_path_factory, rules, rate_day):
     """3,600.00 for two days: at 10 % on the first, and at a published rate plus 1 % on the second."""
     parameters = replace(Consortium.make(1).genesis.parameters, retention_days=1)
-    with Cluster(1, seed=7, index=True, processes=False, parameters=parameters) as cluster:
+    with Cluster(1, seed=7, index=True, processes=False, parameters=parameters, rules=rules) as cluster:
         made, ledger = Market(cluster.directory, at_noon(cluster)), cluster.ledger()
         terms = {
             "contractType": "PAM", "contractRole": "RPA", "contractID": "LOAN-1", "statusDate": made.day(0),
@@ -42,9 +53,10 @@ def loan(tmp_path_factory):
         sides = "--by", "broker-5", "--with", "broker-6", "--publisher", "broker-1", "--greatest-age", 5
         agreed = made.run("contract", "agree", path, *sides)
         assert agreed.code == 0, agreed.talk
-        for day, value in ((-1, "0.5"), (0, "1.9")):
+        for day, value in ((rate_day - 1, "0.5"), (rate_day, "1.9")):
             ledger.market.publish_value(by="broker-1", name="SHIBOR", day=made.day(day), value=value).check()
-        ledger.market.correct_value(by="broker-1", name="SHIBOR", day=made.day(0), value="0.19", reason="typo").check()
+        rate = {"by": "broker-1", "name": "SHIBOR", "day": made.day(rate_day)}
+        ledger.market.correct_value(**rate, value="0.19", reason="typo").check()
         assert "1.9 (typo)" in made.run("market", "values", "broker-1", "--name", "SHIBOR").data
         for days in (1, 1, 1, 7, 7):
             before_ms = ledger.transfer("broker-8", "broker-7", CASH, 1).time_ms
@@ -54,7 +66,7 @@ def loan(tmp_path_factory):
         yield made
 
 
-def test_each_execution_has_its_inputs_and_its_payment(loan):
+def test_each_execution_has_its_inputs_and_its_payment(loan, rate_day):
     agreed, paid_out, reset, repaid, retired = loan.lines("audit", "trail", "LOAN-1")
     assert [each["who"] for each in agreed["actions"][0]["authorities"]] == ["broker-5", "broker-6"]
     assert ("", "SHIBOR") in changes(agreed, "contract").values()
@@ -63,7 +75,7 @@ def test_each_execution_has_its_inputs_and_its_payment(loan):
         [("IED", "-3600")], [("IP", "1"), ("RR", "0")], [("IP", "2"), ("MD", "3600")],
     ]  # fmt: skip
     assert executions[1]["observed"] == [
-        {"name": "SHIBOR", "day": loan.day(0), "value": "0.19", "publisher": "broker-1"}
+        {"name": "SHIBOR", "day": loan.day(rate_day), "value": "0.19", "publisher": "broker-1"}
     ]
     assert "rate 0.1" in executions[1]["state_before"]
     assert "rate 0.2" in executions[1]["state_after"]
@@ -91,7 +103,7 @@ def test_the_index_and_the_chain_give_the_same_trail(loan):
 
 
 @pytest.mark.slow
-def test_a_proof_covers_the_observed_values(loan, tmp_path):
+def test_a_proof_covers_the_observed_values(loan, rules, tmp_path):
     path = tmp_path / "loan.trail"
     steps = loan.lines("audit", "trail", "LOAN-1", "--proof", path)
     assert loan.lines("audit", "verify", path) == steps == loan.lines("audit", "trail", "LOAN-1")[:-1]
@@ -103,7 +115,9 @@ def test_a_proof_covers_the_observed_values(loan, tmp_path):
     with path.open("rb") as file:
         records = list(read_records(file))
     [(at, step)] = [(at, each) for at, each in enumerate(records) if each[0] == "step" and any(map(is_value, each[5]))]
-    assert sum(map(is_value, step[5])) == 3  # The value, and the absence of one on each later day.
+    is_weekend = date.fromisoformat(loan.day(2)).weekday() >= 5
+    later_days = 2 if rules == 9 else MAX_CLOSED_DAYS * is_weekend
+    assert sum(map(is_value, step[5])) == 1 + later_days  # The value, and the absence of one on each later day.
     for left_out in filter(is_value, step[5]):
         records[at] = (*step[:5], tuple(each for each in step[5] if each != left_out), step[6])
         with pytest.raises(PeerFault, match="has no proof"):

@@ -45,6 +45,13 @@ def held(cluster, isin, who="broker-1"):
     return cluster.ledger().holdings(who).get(f"{isin}@CCDC", 0)
 
 
+def repeated(report, reference):
+    """Return the tables of a reload. The day's trades of other tests are missing from it, and nothing else is wrong."""
+    assert (report.is_valid, report.problem_count, report.breaks) == (True, 0, ())
+    assert all(each.kind == "missing" and each.reference != reference for each in report.discrepancies)
+    return report.tables
+
+
 def expect(report, units, expected):
     if isinstance(expected, str):
         [problem] = report.problems
@@ -281,7 +288,7 @@ def test_a_lone_column_of_local_codes_names_the_security(cluster, load, header):
     load(listing, f"Account,{header},Qty\nbroker-1,A0B1C2,9", trade, defaults=DEFAULTS).check()
     assert (held(cluster, isin), held(cluster, isin, "broker-2")) == (5, 4)
     by_default = load(trade, defaults=DEFAULTS | {"instrument": isin})
-    assert by_default.check().tables["trades"].present == 1
+    assert repeated(by_default, isin)["trades"].present == 1
     [problem] = load(listing, f"Account,{header},SEDOL,Qty\nbroker-3,A0B1C2,X,9").problems
     assert "A mapping can name it" in problem.cause
 
@@ -292,10 +299,11 @@ def test_local_codes_come_from_the_instruments(cluster, load, tmp_path):
     trade = "Ref,Seller,Buyer,Security,Qty,Amount\nL1,broker-1,broker-2,{},4,90"
     load(trade.format("OSR"), "party,Security,Qty\nbroker-1,000017,9", listing, defaults=DEFAULTS).check()
     assert (held(cluster, first), held(cluster, first, "broker-2")) == (5, 4)
-    assert load(trade.format(first), defaults=DEFAULTS).check().tables["trades"].present == 1
+    assert repeated(load(trade.format(first), defaults=DEFAULTS), "L1")["trades"].present == 1
     home = directory_of(cluster, tmp_path / "office", "broker-2")
-    again = load(listing, trade.format("000017"), directory=home, defaults=DEFAULTS).check()
-    assert (again.tables["instruments"].present, again.tables["trades"].present, again.drafts) == (2, 1, {})
+    again = load(listing, trade.format("000017"), directory=home, defaults=DEFAULTS)
+    tables = repeated(again, "L1")
+    assert (tables["instruments"].present, tables["trades"].present, again.drafts) == (2, 1, {})
     for code, cause in ("X1", "several instruments"), ("CNY", "several instruments"), ("17", "no instrument"):
         [problem] = load(listing, trade.format(code), table="trades", defaults=DEFAULTS).problems
         assert cause in problem.cause
@@ -373,7 +381,7 @@ def test_a_row_that_is_now_read_differently_is_not_booked_again(
     assert load(listing, trade, **settings, **earlier).check().tables["trades"].new == 1
     before = held(cluster, isin)
     assert (load(listing, trade, **settings).is_valid, held(cluster, isin)) == (False, before)
-    assert load(listing, trade, **settings, **earlier).check().tables["trades"].present == 1
+    assert repeated(load(listing, trade, **settings, **earlier), isin)["trades"].present == 1
 
 
 def test_lots_are_not_issued_as_units(cluster, load):

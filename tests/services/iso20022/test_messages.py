@@ -165,7 +165,7 @@ def test_a_confirmation_has_the_amount_that_settled(office: Office, cluster: Clu
             {"giver": "broker-5", "taker": "broker-6", "asset": BOND, "amount": 1},
             {"giver": "broker-6", "taker": "broker-5", "asset": CASH, "amount": price},
         ]
-        terms = {"reference": "NEAR", "tolerance": 5, "leg_count": 2, "legs": legs}
+        terms = {"reference": "NEAR", "tolerance": "0.05", "leg_count": 2, "legs": legs}
         do.instruct(by=by, origin="party", counterparty=other, **terms, **days).check()
     do.settle(by="broker-5", instruction="NEAR").check()
     for who in ("broker-5", "broker-6"):

@@ -14,6 +14,7 @@ import schemathesis
 
 from p2pledger.client.programs.compiler import template
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.services.web import freshness
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import Web, bearer, keypair
@@ -29,6 +30,8 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
         "transfer", source="broker-1", target="broker-2", asset=CASH, amount="99999999"
     )
     program = market.ledger("broker-1").deploy_program("broker-1", template("blank"), [CASH]).check().made
+    lot = {"gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": "99999", "lots": 1}
+    offer = market.ledger("broker-1").do("place_offer", by="broker-1", **lot, expires_ms="1d").check().made
     posted = market.ledger("broker-1").post(draft, by="broker-1")
     request = market.ledger("broker-1").reject(market.ledger("broker-1").request_approval([draft]))
     ended = market.ledger("broker-1").decline(posted.id, by="broker-1")
@@ -85,11 +88,14 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
         )
         if path.endswith("/subscriptions"):  # It needs one of two optional parameters.
             query["investor"] = known["party"]
-        if path.endswith("/side_answers"):
+        if path.endswith(("/side_answers", "/instruction_entries")):
             days = dict.fromkeys(("trade_day", "settle_day"), "2099-01-05")
             terms = {"by": "broker-1", "counterparty": "broker-2", "legs": f"broker-1,broker-2,{BOND},1", **days}
-            side = market.ledger("broker-1").operation("instruct", own_reference="NEW", **terms)
+            terms["own_reference" if path.endswith("/side_answers") else "reference"] = "NEW"
+            side = market.ledger("broker-1").operation("instruct", **terms)
             query["operations"] = encode(side.values()).hex()
+        if path.endswith("/expected_terms"):
+            query["operation"] = encode(TakeOffer(bytes.fromhex(offer), bytes(32), 1).values()).hex()
         operation = schema[path]["GET"]
         response = operation.Case(path_parameters=inside, query=query, headers=token).call(base_url=explorer.address)
         assert response.status_code == 200, (path, response.text)

@@ -262,12 +262,19 @@ def option(world, days=3):
     return made.id
 
 
+def agreed_under(world, rules_version):
+    """Return an option that keeps the terms of a rules version: up to version 9, it fixes on an earlier day's price."""
+    newest, world.rules_version = world.rules_version, rules_version
+    identifier = option(world)
+    world.rules_version = newest
+    return identifier
+
+
 @pytest.mark.quick_cases("reverse_split-14.7-210")
 @pytest.mark.parametrize(
     ("action", "share", "old_share"),
     [
         ("split", "1.1", 220),
-        ("split", None, 200),
         ("reverse_split", "14.7", 210),
         ("spin_off", "1", 100 + 200),
         ("merger", None, 300 + 125),
@@ -278,22 +285,39 @@ def option(world, days=3):
 def test_an_option_pays_what_the_outturns_of_its_old_units_are_worth(world, action, share, old_share):
     identifier = option(world)
     reorganise(world, MANDATORY[action])
-    world.do([price(1, "7", NEW_SHARE), *([price(1, share)] if share else [])], "auditor")
+    world.do([price(3, "7", NEW_SHARE), *([price(3, share)] if share else [])], "auditor")
     world.pass_days(3)
     assert status(world, identifier) is ContractStatus.ENDED
     assert world.free("bob", CASH) == 50_000 + 100 * max(0, old_share - 150)
 
 
-def test_a_trail_repeats_an_execution_after_reorganisations_from_single_rows(world):
-    identifier = option(world)
+@pytest.mark.quick_cases("9-None-200")
+@pytest.mark.parametrize(("rules_version", "share", "old_share"), [(9, "1.1", 220), (9, None, 200), (10, None, None)])
+def test_only_an_option_of_version_9_pays_by_an_older_price_after_a_split(world, rules_version, share, old_share):
+    identifier = agreed_under(world, rules_version)
+    reorganise(world, MANDATORY["split"])
+    if share:
+        world.do(price(1, share), "auditor")
+    world.pass_days(3)
+    assert status(world, identifier) is (ContractStatus.ENDED if old_share else ContractStatus.UNTOLD)
+    assert world.free("bob", CASH) == 50_000 + (100 * (old_share - 150) if old_share else 0)
+
+
+@pytest.mark.quick_cases("10-7")
+@pytest.mark.parametrize(("rules_version", "observed"), [(9, "2"), (10, "7")])
+def test_a_trail_repeats_an_execution_after_reorganisations_from_single_rows(world, rules_version, observed):
+    identifier = agreed_under(world, rules_version)
     reorganise(world, MANDATORY["split"])
     reorganise(world, MANDATORY["reverse_split"])
+    if rules_version == 10:
+        world.do(price(3, "7"), "auditor")
     while status(world, identifier) is not ContractStatus.ENDED:
+        assert status(world, identifier) is not ContractStatus.UNTOLD
         before = world.version
         world.wait_until(next_due_ms(before))
     place = header(world.height, world.now_ms, protocol_version=world.rules_version)
     executions = executions_of(identifier, place, SimpleNamespace(get=before.get), world.books)
-    assert [each.value for each in executions[0].observed] == ["2"]
+    assert [each.value for each in executions[0].observed] == [observed]
     assert [each.payoff for one in executions for each in one.events if each.payoff != "0"] == ["50"]
 
 
@@ -301,6 +325,7 @@ def test_a_trail_repeats_an_execution_after_reorganisations_from_single_rows(wor
 def test_an_option_that_is_agreed_after_a_split_counts_new_units(world):
     reorganise(world, MANDATORY["reverse_split"])
     option(world)
+    world.do(price(3, "14"), "auditor")
     world.pass_days(3)
     assert (world.free("bob", CASH), debts(world)) == (100_534, {CASH: 100 * (1_400 - 150) - 50_534})
 
