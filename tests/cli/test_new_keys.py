@@ -1,5 +1,7 @@
 """A change of keys neither locks an account nor leaves a removed key in force."""
 
+from itertools import islice
+
 import pytest
 
 from p2pledger import Draft, InvalidInput, Keypair, accept_risk, sync
@@ -104,9 +106,17 @@ def test_commands_refuse_a_key_that_may_be_mistyped(cluster, run, tmp_path):
 
 
 def test_a_program_cannot_open_an_account_for_bytes_that_are_no_key(cluster):
-    no_key = next(text for text in typing_errors(NEW.public_key.hex()) if not is_read(text))
-    with pytest.raises(InvalidInput, match="mistyped"):
-        cluster.ledger().do("open", opener="CSDC", policy=f"1 of {no_key}")
+    ledger, good = cluster.ledger(), [Keypair.generate().public_key.hex() for _ in range(5)]
+    wrong = [text for text in islice(typing_errors(NEW.public_key.hex()), 24) if not is_read(text)]
+    for no_key in wrong:  # About half are not on the curve, and the others are outside its prime-order subgroup.
+        for call in (ledger.do, ledger.draft):
+            with pytest.raises(InvalidInput, match="mistyped"):
+                call("open", opener="CSDC", policy=f"1 of {no_key}")
+        with pytest.raises(InvalidInput, match="mistyped") as refused:
+            ledger.each_of([("open", {"opener": "CSDC", "policy": f"1 of {x}"}) for x in (*good, no_key)])
+        assert refused.value.where.startswith("item 6")
+    policies = [f"1 of {each}" for each in (*good, NEW.checked_public_key)]
+    assert all(each.ok for each in ledger.each_of([("open", {"opener": "CSDC", "policy": x}) for x in policies]))
 
 
 def test_the_key_that_keys_show_prints_is_taken(cluster, run, p2pledger, tmp_path):

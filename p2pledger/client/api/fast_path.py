@@ -38,6 +38,7 @@ from p2pledger.client.api.upgrade_risks import UPGRADE_OPERATIONS
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed
 from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -116,6 +117,14 @@ def is_eligible(call: PlainCall) -> bool:
     return all(_is_eligible(name) and not (name == _ORDER and fields.get("replaces")) for name, fields in call)
 
 
+def _check_new_keys(calls: Sequence[PreparedCall]) -> None:
+    """Test the keys of all new accounts together. After a failure, the general path finds the wrong call."""
+    if opens := [each for call in calls for each in call.operations if isinstance(each, Open)]:
+        from p2pledger.client.api.new_keys import require_valid_keys
+
+        require_valid_keys(opens)
+
+
 @lru_cache(1_024)
 def _is_amendment(name: str) -> bool:
     return operation_kind(name).amends is not None
@@ -159,6 +168,7 @@ class FastPath:
                 prepared = await self._build_all(calls, lookups, base)
                 await self._complete_sides(calls, prepared, lookups.sides)
                 built = [call for call in prepared if call]
+                _check_new_keys(built)
                 await self._add_expected_terms(built)
                 await self._find_signers(built)
                 await self._find_keys(built, lookups)

@@ -45,7 +45,7 @@ from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.idempotency import NO_KEY
-from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.chain.transactions import Open, Operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
@@ -383,10 +383,6 @@ class LedgerBase:
             from p2pledger.client.api.zones import with_offsets
 
             plain, _ = with_offsets(name, plain, self._now_ms)
-        elif name == "open" and isinstance(policy := plain.get("policy"), str):
-            from p2pledger.client.api.new_keys import require_valid_keys
-
-            require_valid_keys(policy)
         return plain
 
     async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
@@ -471,6 +467,10 @@ class LedgerBase:
             )
         if plan.name == "instruct":
             return await SideDefaults().apply(self.client, operation, plain)
+        if isinstance(operation, Open):
+            from p2pledger.client.api.new_keys import require_valid_keys
+
+            require_valid_keys([operation])
         return operation
 
     @checks_arguments

@@ -9,16 +9,16 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.upgrade_risks import is_risk_accepted
-from p2pledger.primitives.chain.transactions import SetPolicy
+from p2pledger.primitives.chain.transactions import Open, SetPolicy
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.keys import parse_public_key
+from p2pledger.primitives.keys import has_valid_sum, parse_public_key
 from p2pledger.primitives.notation.operations import parse_field
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import Account, SigningPolicy, operation_name
@@ -65,9 +65,15 @@ async def with_checked_policy(client: Queries, names: Names, operation: str, fie
     return {**fields, "policy": text if has_version else f"{text} version {before.version + 1}"}
 
 
-def require_valid_keys(policy: str) -> None:
-    """Raise InvalidInput ``bad_key`` for a key in a written policy that is certainly mistyped."""
-    _find_unchecked_keys(policy, ())
+def require_valid_keys(operations: Iterable[Open]) -> None:
+    """Raise InvalidInput ``bad_key`` for a key of a new account that is certainly mistyped.
+
+    Such an account cannot sign its registration, but a transfer can still reach it, and would be lost.
+    """
+    keys = {key for each in operations for key, _ in each.policy.keys}
+    if not has_valid_sum(keys):
+        for key in keys:
+            parse_public_key(key.hex())
 
 
 def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:
