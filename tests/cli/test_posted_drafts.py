@@ -198,6 +198,9 @@ def test_a_repo_that_both_firms_write_to_files_opens_once(cluster, p2pledger, tm
         assert (refused.code, "it is entered as repo" in refused.talk, "--separate" in refused.talk) == (2, True, True)
         assert draft(*words, "--separate").code == 0
     posted = ledger.post(Draft.load(third), by="broker-1", separate=True).id.hex()
-    for words in (("show", posted), ("sign", posted, "broker-2")):
-        assert "signing would settle it twice" in draft(*words).talk
+    assert "signing would settle it twice" in draft("show", posted).talk
+    for more in ((), ("--for-approval",), ("--draft", first.with_name("signature.draft"))):
+        refused = draft("sign", posted, "broker-2", *more)
+        assert (refused.code, "signing would settle it twice" in refused.talk) == (2, True)
+    assert draft("sign", posted, "broker-2", "--separate").code == 0
     assert ledger.posted(posted).status == "executed"

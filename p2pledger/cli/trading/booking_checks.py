@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.schema.forms import Operation
 
 SeparateOption = Annotated[
-    bool, typer.Option("--separate", help="The file is a further deal, although equal terms are booked.")
+    bool, typer.Option("--separate", help="It is a further deal, although a signer has booked a similar one.")
 ]
 
 
@@ -29,10 +29,12 @@ async def warn_of_bookings(
     return await report_bookings(client, operations, signers, warn)
 
 
-async def check_file(client: Client, draft: Draft, *, allows_equal: bool) -> None:
-    """Warn of similar bookings, and raise InvalidInput ``already_booked`` for an equal one."""
-    from p2pledger.client.api.booking_warnings import require_new_in_file
+async def check_file(client: Client, draft: Draft, *, allows_similar: bool) -> None:
+    """Raise InvalidInput ``already_booked`` for an equal or similar booking; with ``allows_similar``, only warn."""
+    from p2pledger.client.api.booking_warnings import report_bookings, require_new_in_file
 
-    warnings = await warn_of_bookings(client, draft.transaction.operations, draft.asked)
-    if not allows_equal:
-        require_new_in_file(draft.transaction.operations, warnings)
+    operations = draft.transaction.operations
+    if allows_similar:
+        await warn_of_bookings(client, operations, draft.asked)
+    else:
+        require_new_in_file(operations, await report_bookings(client, operations, draft.asked, lambda sentence: None))

@@ -77,16 +77,14 @@ def sign(
     from p2pledger.client.api.drafts import require_posted_contents
     from p2pledger.primitives.errors import InvalidInput
 
-    if separate and posted_drafts.identifier_in(file):
-        raise InvalidInput("--separate applies only to a draft file", hint="Give it to 'draft post'", code="usage")
     if for_approval:
         if key or to_file or not who or len(who) > 1 or not posted_drafts.identifier_in(file):
             raise InvalidInput("--for-approval takes a posted draft and one account, and no file", code="usage")
-        posted_drafts.request_signature(str(file), who[0], common, timeout)
+        posted_drafts.request_signature(str(file), who[0], common, timeout, separate=separate)
         return
     if identifier := posted_drafts.identifier_in(file):
         posted_drafts.sign_posted(
-            identifier, who or (), key, common.directory, common.node, timeout, common.as_json, to_file, accept_risk
+            identifier, who or (), key, common, timeout, to_file, accept_risk=accept_risk, separate=separate
         )
         return
     if to_file:
@@ -95,7 +93,7 @@ def sign(
             hint="A draft file is signed in place",
             code="usage",
         )
-    draft = _known(file, common.directory, common.node, allows_equal=separate, to_sign=True)
+    draft = _known(file, common.directory, common.node, allows_similar=separate, to_sign=True)
     require_posted_contents(draft)
     if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
@@ -150,7 +148,7 @@ def send(
     async def run() -> Ending:
         async with remote.connect(node=sending.node) as client:
             confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
-            await check_file(client, draft, allows_equal=separate)
+            await check_file(client, draft, allows_similar=separate)
             await require_single_route(client, draft, "file")
             return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
 
@@ -163,7 +161,7 @@ def send(
         raise SystemExit(1)
 
 
-def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True, to_sign: bool = False) -> Draft:
+def _known(file: Path, directory: Path, node: str, *, allows_similar: bool = True, to_sign: bool = False) -> Draft:
     """Load a draft, with names and terms from its network if a node answers. InvalidInput for another network."""
     import trio
 
@@ -182,7 +180,7 @@ def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True,
             names = await names_with_descriptions(client, await known_names(client, remote), draft.shown_operations)
             shared = [account for account, policy in draft.asked.items() if len(policy.keys) > 1]
             names = replace(names, key_names={each: await fetch_key_names(client, each) for each in shared})
-            await check_file(client, draft, allows_equal=allows_equal)
+            await check_file(client, draft, allows_similar=allows_similar)
             if to_sign and draft.transaction.network_id == client.genesis.network_id:
                 await require_usable(client, draft, "file")
             return names, await client.final_height()

@@ -179,12 +179,12 @@ def sign_posted(
     identifier: str,
     who: Sequence[str],
     key: Sequence[Path] | None,
-    directory: Path,
-    node: str,
+    common: Common,
     timeout_s: float,
-    as_json: bool,
     path: Path | None,
-    accept_risk: bool = False,
+    *,
+    accept_risk: bool,
+    separate: bool,
 ) -> None:
     """Sign a posted draft for each account in ``who``.
 
@@ -198,31 +198,31 @@ def sign_posted(
         accounts = [account_named_by(drafts.names, one) for one in who]
         named = await _draft_named(drafts, identifier)
         operations = (await drafts.get(named)).operations  # An executed draft has none.
-        await warn_of_bookings(drafts.client, operations, accounts)
-        signed = [await drafts.sign(named, account) for account in accounts][-1]
+        signed = [await drafts.sign(named, account, separate=separate) for account in accounts][-1]
         return signed, await waits_for(drafts.client, operations if signed.status == "executed" else ())
 
     async def leave(drafts: PostedDrafts) -> Draft:
         named = await _draft_named(drafts, identifier)
-        return await drafts.signature_draft(named, account_named_by(drafts.names, who[0]))
+        return await drafts.signature_draft(named, account_named_by(drafts.names, who[0]), separate=separate)
 
     if path is None:
-        signed, waits = _session(run, directory, node, who[0], key, timeout_s, accept_risk)
-        _tell(signed, as_json, waits)
+        signed, waits = _session(run, common.directory, common.node, who[0], key, timeout_s, accept_risk)
+        _tell(signed, common.as_json, waits)
         return
-    draft = _session(leave, directory, node, who[0])
+    draft = _session(leave, common.directory, common.node, who[0])
     draft.save(path)
-    tell_draft(draft, path, as_json=as_json)
+    tell_draft(draft, path, as_json=common.as_json)
 
 
-def request_signature(identifier: str, who: str, common: Common, timeout_s: float) -> None:
+def request_signature(identifier: str, who: str, common: Common, timeout_s: float, *, separate: bool) -> None:
     """Ask an account's other keys to approve its signature on a posted draft."""
 
     async def step(drafts: PostedDrafts) -> Sequence[Operation]:
         named = await _draft_named(drafts, identifier)
-        return (await drafts.signature_draft(named, account_named_by(drafts.names, who))).transaction.operations
+        signature = await drafts.signature_draft(named, account_named_by(drafts.names, who), separate=separate)
+        return signature.transaction.operations
 
-    _request(step, who, common, timeout_s)
+    _request(step, who, common, timeout_s, separate=separate)
 
 
 def _request(

@@ -1,4 +1,4 @@
-"""Warns the signers of a draft that may repeat one of their bookings, and refuses an equal deal."""
+"""Compares a draft with the bookings of its signers, and refuses a deal that may repeat one of them."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.primitives.text.display import escape_invisible
 
 _MAX_QUERIED_OPERATIONS: Final = 256
+_SEPARATE_HINT: Final = "If it is a further deal, say so with --separate or separate=True"
 
 
 async def report_bookings(
@@ -49,11 +50,20 @@ def _may_have_deal(operations: Sequence[Operation]) -> bool:
 
 
 def require_new_in_file(operations: Sequence[Operation], warnings: Iterable[BookingWarning]) -> None:
-    """Raise InvalidInput ``already_booked`` if a draft file has the terms of another deal."""
+    """Raise InvalidInput ``already_booked`` if a draft file equals another deal, or resembles a signer's booking."""
     is_posted = any(isinstance(each, ExecuteDraft) for each in operations)  # The ledger compares its bookings.
     for each in warnings:
         if each.is_unattributed or (each.equal and not is_posted):
             raise _already_booked(each, ALREADY_BOOKED_HINT)
+        if each.sentence:
+            raise _may_be_booked(each)
+
+
+async def require_no_rival(client: Client, operations: Sequence[Operation], signer: bytes) -> None:
+    """Raise InvalidInput ``already_booked`` if another party's draft resembles a booking of the signer's firm."""
+    for each in await report_bookings(client, operations, [signer], lambda sentence: None):
+        if each.sentence:
+            raise _may_be_booked(each)
 
 
 async def require_no_unattributed(client: Client, operations: Sequence[Operation], account: bytes) -> None:
@@ -68,3 +78,8 @@ async def require_no_unattributed(client: Client, operations: Sequence[Operation
 def _already_booked(warning: BookingWarning, hint: str) -> InvalidInput:
     what = reason_message(Reason.ALREADY_BOOKED).rstrip(".")
     return InvalidInput(what, why=warning.equal, hint=hint, code="already_booked")
+
+
+def _may_be_booked(warning: BookingWarning) -> InvalidInput:
+    why = escape_invisible(". ".join(filter(None, (warning.equal, warning.sentence))))
+    return InvalidInput("the deal may be booked already", why=why, hint=_SEPARATE_HINT, code="already_booked")

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TypeVar
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.booking_warnings import report_bookings, require_no_unattributed
+from p2pledger.client.api.booking_warnings import require_no_rival, require_no_unattributed
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.draft_stamps import require_usable
 from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
@@ -201,10 +201,16 @@ class PostedDrafts:
             return (SignDraft(draft.id, by),)
         return ExecuteDraft(draft.id, by), *draft.operations
 
-    async def sign(self, identifier: bytes, by: bytes) -> PostedDraft:
+    async def _require_new(self, draft: PostedDraft, by: bytes) -> None:
+        """Refuse a deal that the signer may have booked. The poster's own similar bookings are other deals."""
+        require = require_no_unattributed if by == draft.line.by else require_no_rival
+        await self._read_with_retry(partial(require, self.client, draft.operations, by))
+
+    async def sign(self, identifier: bytes, by: bytes, *, separate: bool = False) -> PostedDraft:
         """Sign for an account, and execute the draft if no other signature is missing."""
         while operations := self._signing_operations(draft := await self.get(identifier), by):
-            await self._read_with_retry(partial(require_no_unattributed, self.client, draft.operations, by))
+            if not separate:
+                await self._require_new(draft, by)
             outcome = await self._send(operations, by)
             if outcome.code == Reason.LAST_SIGNATURE:  # Another signed at the same time.
                 continue
@@ -213,13 +219,14 @@ class PostedDrafts:
             break
         return await self.get(identifier, has_sent=True)
 
-    async def signature_draft(self, identifier: bytes, by: bytes) -> Draft:
+    async def signature_draft(self, identifier: bytes, by: bytes, *, separate: bool = False) -> Draft:
         """Return the transaction that ``sign`` would send, for an account with several key holders."""
         draft = await self.get(identifier)
         operations = self._signing_operations(draft, by)
         if not operations:
             raise InvalidInput("this account has signed the draft already", code="usage")
-        await require_no_unattributed(self.client, draft.operations, by)
+        if not separate:
+            await self._require_new(draft, by)
         window = self.client.genesis.parameters.replay_window
         transaction = await self.client.draft(operations, by, valid_heights=window)
         asked = {by: Policy.decode((await self.client.party(by)).policy)}
@@ -310,7 +317,7 @@ class PostedDraftCalls(LedgerBase):
 
         A trade, repo or contract whose terms the other firm has booked is refused with ``already_booked``. ``separate``
         declares a further one, and needs rules version 8. A repo or contract that equals an open one from a file
-        raises InvalidInput with the same code, here and in ``sign_posted``.
+        raises InvalidInput with the same code.
 
         A regulatory order logs who can read it. If its target can, a network that was founded closed raises
         InvalidInput ``risk_not_accepted``.
@@ -332,16 +339,17 @@ class PostedDraftCalls(LedgerBase):
         return await drafts.get(await self._draft_id(draft))
 
     @checks_arguments
-    async def sign_posted(self, draft: str | bytes, *, by: str, timeout_s: float = 60.0) -> PostedDraft:
+    async def sign_posted(
+        self, draft: str | bytes, *, by: str, timeout_s: float = 60.0, separate: bool = False
+    ) -> PostedDraft:
         """Sign a posted draft. The last signature executes it, and signing again has no effect.
 
         Raises ``Refused`` if the ledger refuses its operations. The draft then stays open, without this signature.
+        Raises InvalidInput ``already_booked`` if the signer's firm has booked a similar deal, unless ``separate``
+        declares this one a further deal.
         """
         drafts, account = await self._drafts_and_account(by, timeout_s)
-        posted = await drafts.get(await self._draft_id(draft))
-        warn = logging.getLogger("p2pledger").warning
-        await self._read_with_retry(lambda: report_bookings(self.client, posted.operations, [account], warn), timeout_s)
-        return await drafts.sign(posted.id, account)
+        return await drafts.sign(await self._draft_id(draft), account, separate=separate)
 
     @checks_arguments
     async def decline(self, draft: str | bytes, *, by: str, reason: str = "", timeout_s: float = 60.0) -> PostedDraft:

@@ -3,7 +3,7 @@
 from contextlib import nullcontext
 from datetime import timedelta
 
-from p2pledger import Refused, sync
+from p2pledger import InvalidInput, Refused, sync
 from p2pledger.services.importing import Format, import_market_sync
 from tests.services.importing.imports import TODAY, booking_both_sides
 from tests.services.venues.files import directory_of
@@ -37,14 +37,14 @@ class Firms:
         with booking_both_sides() if has_both_keys and not own_side else nullcontext():
             return import_market_sync(path, self.homes[party], format=format, **options)
 
-    def sign_tasks(self, party):
+    def sign_tasks(self, party, *, separate=False):
         """Sign every draft that waits for a party, without reading it. Return the codes of the refusals."""
         refusals = []
         with sync.connect(self.homes[party]) as ledger:
             for draft in ledger.drafts(party):
                 try:
-                    ledger.sign_posted(draft.id, by=party)
-                except Refused as refused:
+                    ledger.sign_posted(draft.id, by=party, separate=separate)
+                except (InvalidInput, Refused) as refused:
                     refusals.append(refused.code)
         return refusals
 

@@ -1,10 +1,13 @@
 """Two firms' files that disagree about a trade never make two trades of it."""
 
+import os
+
 import pytest
 
+from p2pledger import InvalidInput
 from p2pledger.services.importing import Format, import_market_sync
-from tests.services.importing.firms import BUYER, SELLER, Firms, entered
-from tests.services.importing.imports import started
+from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, entered
+from tests.services.importing.imports import TODAY, started
 
 NEAR_ROWS = "B,7,70.01", "B,8,70", "B,8,80"
 
@@ -77,3 +80,27 @@ def test_a_blotter_and_a_file_of_both_sides_enter_once_in_one_run(firms):
     files = firms.file(SELLER, "S,7,70"), firms.file(BUYER, "M,1,500", own_side=False)
     assert [entered(import_market_sync(files, firms.cluster.directory)) for _ in range(2)] == [2, 0]
     assert firms.delivered() == 1
+
+
+def test_disagreeing_drafts_of_one_moment_settle_once(firms):
+    def draft_of(ledger, amount):
+        legs = [f"{SELLER},{BUYER},{BOND},7", f"{BUYER},{SELLER},CNY@ICBC,{amount}"]
+        side = {
+            "by": SELLER,
+            "counterparty": BUYER,
+            "legs": legs,
+            "trade_day": str(TODAY),
+            "settle_day": str(firms.due),
+        }
+        trade = ledger.operation("instruct", **side, salt=(salt := os.urandom(16)))
+        affirm = {"instruction": trade.id, "account": BUYER, "legs": trade.digest}
+        return ledger.draft_of([("instruct", {**side, "salt": salt}), ("affirm", affirm)])
+
+    ledger = firms.cluster.ledger()
+    wrong = ledger.post(draft_of(ledger, "70.01"), by=BUYER).id
+    ledger.post(draft_of(ledger, "70"), by=SELLER)
+    assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == ["already_booked"] * 2
+    with pytest.raises(InvalidInput, match="may be booked already"):
+        ledger.submit(ledger.sign(draft_of(ledger, "70.02")))
+    ledger.decline(wrong, by=BUYER)
+    assert (firms.sign_tasks(BUYER), firms.delivered()) == ([], 7)

@@ -105,7 +105,7 @@ def test_further_trades_of_equal_terms_are_not_lost(firms, keys):
     for separate in (["b", "Y"], []):
         report = firms.load(BUYER, "Y,1,10", "B,10,10", own_side=False, separate=separate)
         assert (report.problems, report.paired) == ((), ())
-    assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == []
+    assert firms.sign_tasks(SELLER, separate=True) + firms.sign_tasks(BUYER, separate=True) == []
     assert firms.delivered() == 22
 
 
@@ -296,7 +296,7 @@ def test_common_references_count_for_an_operator_with_both_keys(firms, is_one_ru
 def test_a_side_beside_a_signed_draft_is_led_to_its_trade(firms):
     firms.load(SELLER, "S,7,70", own_side=False).check()
     assert "your unmatched side B, signing would settle it twice" in firms.load(BUYER, "B,9,99").warnings[-1]
-    assert firms.sign_tasks(BUYER) == []
+    assert (firms.sign_tasks(BUYER), firms.sign_tasks(BUYER, separate=True)) == (["already_booked"], [])
     assert "the common reference S" in firms.load(BUYER, "B,7,70", correct=True).warnings[-1]
     assert not firms.load(BUYER, "B,7,70,,,S", correct=True).check().warnings
     assert_settled_once(firms, {SELLER: ["S,7,70"], BUYER: ["B,7,70"]}, 7)

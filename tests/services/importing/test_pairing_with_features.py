@@ -64,7 +64,7 @@ def test_a_reload_does_not_merge_a_draft_with_a_separate_trade(firms):
     firms.load(SELLER, "S,7,70", own_side=False).check()
     firms.load(BUYER, "B,7,70", own_side=False, separate=["B"]).check()
     firms.load(SELLER, "S,7,70", own_side=False).check()
-    assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == []
+    assert firms.sign_tasks(SELLER, separate=True) + firms.sign_tasks(BUYER, separate=True) == []
     assert firms.delivered() == 14
 
 
@@ -261,12 +261,14 @@ def test_a_common_reference_needs_an_own_reference(firms):
     assert len(import_market_sync(path, firms.homes[SELLER], format=format).check().drafts) == 1
 
 
-def test_the_library_warns_the_signer_of_a_similar_booking(firms, caplog):
-    firms.load(SELLER, "S,7,70", own_side=False).check()
+def test_the_signer_of_a_similar_booking_must_declare_it_separate(firms):
+    [draft] = firms.load(SELLER, "S,7,70", own_side=False).check().drafts
     firms.load(BUYER, "B,9,99").check()
-    caplog.clear()
-    assert firms.sign_tasks(BUYER) == []
-    assert "your unmatched side B, signing would settle it twice" in caplog.text
+    with sync.connect(firms.homes[BUYER]) as ledger:
+        with pytest.raises(InvalidInput) as refused:
+            ledger.sign_posted(draft, by=BUYER)
+        assert "your unmatched side B, signing would settle it twice" in refused.value.why
+        assert ledger.sign_posted(draft, by=BUYER, separate=True).status == "executed"
 
 
 def assert_refused(report, cause):

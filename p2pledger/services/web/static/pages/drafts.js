@@ -116,7 +116,10 @@ function actions(draft) {
     reload();
   };
   const submit = async () => {
-    const outcome = await send("POST", `${path}/submission`);
+    const outcome = await send("POST", `${path}/submission`).catch((error) => {
+      if (error.code !== "already_booked" || !confirm(`${error.message}\n\n${t("draft.separate.sure")}`)) throw error;
+      return send("POST", `${path}/submission`, { separate: true });
+    });
     if (outcome.state === "final") return go(address("transaction", outcome.id, { at: null }), { replace: true });
     return h("p", { class: "notice" }, outcome.state === "pending" ? t("draft.pending") : text(outcome.reason));
   };
