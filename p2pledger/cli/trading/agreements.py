@@ -7,7 +7,7 @@ from dataclasses import asdict
 from functools import partial
 from itertools import product
 from math import inf
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 
@@ -87,7 +87,7 @@ def agree(
     """Enter into a contract between two members, with the terms in a file. The ledger then makes its payments.
 
     Its currencies are ledger assets, such as CNY@ICBC. Both members sign, either with their keys in the directory or on
-    their own machines, with --draft.
+    their own machines, with --draft. A repeat with the same contractID and terms is refused.
 
     \b
     Example: p2pledger contract agree loan.json --by broker-1 --with broker-2
@@ -96,6 +96,7 @@ def agree(
 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.market.contracts import AgreeContract
+    from p2pledger.primitives.market.repeats import with_derived_salt
 
     remote, terms = RemoteNetwork(sending.directory), read_terms(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
@@ -105,6 +106,7 @@ def agree(
     if greatest_age is None:
         greatest_age = _default_age(sending, reader) if publishers else _MARGIN_AGE_DAYS
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
+    operation = cast("AgreeContract", with_derived_salt(operation))
     identifier = operation.id.hex()
     if write_text or document:
         sign = partial(with_text, operation=operation, path=write_text, document=document)

@@ -1,4 +1,7 @@
-"""The salts by which the ledger refuses the repeat of an instruction or a trading order that has a reference.
+"""The salts by which the ledger refuses the repeat of an operation that has a business reference.
+
+These are an instruction and a trading order with a ``reference``, a contract with a ``contractID``, and a seizure with
+its legal ``document``.
 
 The ledger refuses a used identifier, and an identifier follows from the sender and the salt. So a salt that follows
 from the reference and the terms makes a repeat fail with ``identifier_used``, under every rules version, whichever
@@ -13,23 +16,31 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Final, TypeGuard
 
-from p2pledger.primitives.codec import Value, encode
+from p2pledger.primitives.codec import Value, decode, encode
+from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text, is_valid_isin
 from p2pledger.primitives.schema.forms import Operation
 
 MAX_ENTRIES: Final = 64
 """How often the same instruction can be cancelled and entered again."""
+_SEIZURES: Final = (Power.CLAWBACK, Power.FORCED_TRANSFER)
 
 
 def with_derived_salt(operation: Operation) -> Operation:
-    """Return an instruction or a new trading order with the salt of its reference and terms; others unchanged."""
+    """Return an operation with the salt of its business reference and terms; one without a reference unchanged."""
     if is_named_by_terms(operation):
         return replace(operation, salt=entry_salt(operation))
     if isinstance(operation, EnterTradingOrder) and operation.reference and not operation.replaces:
         return replace(operation, salt=_order_salt(operation))
+    if isinstance(operation, AgreeContract) and _has_contract_id(operation.terms):
+        return replace(operation, salt=_salt_of("contract", operation.other, operation.terms))
+    if isinstance(operation, Order) and operation.power in _SEIZURES and any(operation.document):
+        return replace(operation, salt=_seizure_salt(operation))
     return operation
 
 
@@ -66,6 +77,24 @@ def _possible_fees(instruction: Instruct) -> set[Leg]:
 def _order_salt(order: EnterTradingOrder) -> bytes:
     """The expiry does not count, since a repeated call computes it anew from a duration."""
     return _salt_of("order", order.reference, order.account, order.book, int(order.side), order.quantity, order.price)
+
+
+def _has_contract_id(terms: bytes) -> bool:
+    """Terms are a version and (name, text) pairs. The ledger refuses malformed ones, whatever their salt."""
+    try:
+        values = decode(terms, limit_bytes=len(terms), what="contract")
+    except PeerFault:
+        return False
+    match values:
+        case (_, tuple(pairs)):
+            return any(isinstance(pair, tuple) and pair[:1] == ("contractID",) for pair in pairs)
+    return False
+
+
+def _seizure_salt(order: Order) -> bytes:
+    """The deadlines do not count, for the same reason. Nor does the approver, who may be another on a second try."""
+    scope = order.party, order.account, order.asset, order.quantity, order.only
+    return _salt_of("seizure", order.document, int(order.power), *scope, order.target)
 
 
 def _salt_of(*terms: Value) -> bytes:

@@ -148,6 +148,10 @@ def single_value_parser(field: Field, names: Names) -> Callable[[PlainValue, byt
     return parse
 
 
+_REFERENCE_FIELDS: Final = ("reference", "terms", "document")
+"""The fields that may hold a business reference, from which the salt then follows."""
+
+
 def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Context, salt: bytes) -> Operation:
     kind, parse = _operation_parser(name)
     try:
@@ -161,7 +165,7 @@ def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Cont
         raise
     if not context.is_decodable or len(salt) not in (0, forms.Salt.width):
         _require_decodable(operation)
-    if salt and fields.get("reference") and "salt" not in fields and hasattr(operation, "salt"):
+    if salt and hasattr(operation, "salt") and "salt" not in fields and any(map(fields.get, _REFERENCE_FIELDS)):
         from p2pledger.primitives.market.repeats import with_derived_salt  # A transfer loads no market schemas.
 
         return with_derived_salt(operation)

@@ -1,11 +1,13 @@
 """An instruction or order that is sent again with the same reference and terms enters once."""
 
+import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from p2pledger import InvalidInput, Reason, sync
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.repeats import entry_salt
 from p2pledger.primitives.names import asset_id
@@ -151,3 +153,36 @@ def test_the_salt_is_fixed_and_does_not_betray_a_fee():
 
     assert salt(500, 1) == salt(500, 2) != salt(501, 1)
     assert salt(500, 1).hex() == "d9f63f5efe37e59781dbad2e8866d8aa"
+
+
+def test_a_contract_with_the_same_id_and_terms_is_a_repeat(market, p2pledger, tmp_path):
+    start, end = (str(market.today + timedelta(days)) for days in (2, 92))
+    loan = {"contractType": "PAM", "contractRole": "RPA", "statusDate": str(market.today), "currency": CASH}
+    loan |= {"initialExchangeDate": start, "maturityDate": end, "notionalPrincipal": "200", "gracePeriod": "P3D"}
+    loan |= {"nominalInterestRate": "3 %", "dayCountConvention": "A360", "contractID": "L-1"}
+
+    def agree(other=BUYER, **changes):
+        terms = Terms.read(loan | changes).encode()
+        return market.ledger.do("agree_contract", by=SELLER, other=other, terms=terms).code
+
+    assert [agree(), agree()] == [Reason.OK, Reason.IDENTIFIER_USED]
+    (path := tmp_path / "loan.json").write_text(json.dumps({"terms": loan}))
+    again = p2pledger("contract", "agree", path, "--by", SELLER, "--with", BUYER, "-d", market.cluster.directory)
+    assert (again.code, "identifier_used" in again.talk + again.data) == (1, True)
+    others = agree("broker-3"), agree(contractID="L-2"), agree(notionalPrincipal="201")
+    assert {*others, agree(contractID=""), agree(contractID="")} == {Reason.OK}
+    assert market.ledger.do("agree_contract", by=SELLER, other=BUYER, terms=b"\x92\x01").reason is Reason.BAD_CONTRACT
+
+
+def test_a_seizure_under_the_same_document_is_a_repeat():
+    members = [MemberPlan(name, ("regulator",)) for name in ("COURT", "CSRC")]
+    with sync.Cluster(1, seed=7, processes=False, index=False, members=members) as cluster:
+        ledger = cluster.ledger()
+        before = ledger.holdings(SELLER)[BOND]
+        order = {"authority": "COURT", "approver": "CSRC", "power": "forced_transfer", "account": SELLER}
+        order |= {"asset": BOND, "quantity": 5, "target": BUYER, "document": "d1" * 32}
+        for changes in ({}, {"quantity": 6}, {"document": "d2" * 32}):
+            ledger.do("order", **order | changes).check()
+            assert ledger.do("order", **order | changes).reason is Reason.IDENTIFIER_USED
+        ledger.do("order", **order, salt="07" * 16).check()
+        assert ledger.holdings(SELLER)[BOND] == before - 21
