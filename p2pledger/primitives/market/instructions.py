@@ -8,10 +8,10 @@ same.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from hashlib import sha256
-from types import MappingProxyType
+from types import MappingProxyType, SimpleNamespace
 from typing import Annotated, ClassVar, Final
 
 from p2pledger._compat.aliases import add_released_names
@@ -20,7 +20,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
 from p2pledger.primitives.names import object_id
-from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest, TermVersions, encode_terms
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, in_smallest_units, since, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
@@ -244,6 +244,15 @@ class CorrectInstruction(Operation):
     """Declares that the trade was made at no venue."""
     changed_terms: ChangedTerms = ()
     replaced_digest: ReplacedDigest = b""
+
+
+def corrected_terms(
+    reference: str, trade_day: int, settle_day: int, calendar: str, legs: Sequence[object]
+) -> TermVersions:
+    """Return an instruction's present terms, for the guard of its correction. Each leg has the fields of ``Leg``."""
+    present = SimpleNamespace(reference=reference, trade_day=trade_day, settle_day=settle_day, calendar=calendar)
+    present.legs = legs if len(legs) <= MAX_CORRECTED_LEGS else ()
+    return encode_terms(CorrectInstruction, [present])
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.amendments import TermVersions
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.market import Market, Position
@@ -201,6 +202,7 @@ class Plan(NamedTuple):
     changes. ``cancellers`` are the ``participants`` that have yet to cancel. For an own side, ``step`` may be
     ``CORRECT``, and ``cancellers`` has only the counterparty of a matched trade. ``is_held``: it needs no hold.
     ``counterparty`` is set if a correction changes it, and ``participants`` has only the firm's account.
+    ``replaced`` has the terms that a correction was planned on, if the rules can guard them.
     """
 
     booked: Trade
@@ -211,6 +213,7 @@ class Plan(NamedTuple):
     cancellers: tuple[bytes, ...] = ()
     is_held: bool = False
     counterparty: bytes = b""
+    replaced: TermVersions = ()
 
     @classmethod
     def of(cls, stored: tuple[Any, ...]) -> Plan:

@@ -17,6 +17,7 @@ from p2pledger.client.api.client import Outcome, Refused
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, SetHold, Settle
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.services.importing.booking import CORRECT, Plan, Trade, reference_salt
 from p2pledger.services.importing.instructions import CANCELLED, PENDING, Options
 from p2pledger.services.importing.market import Market, Position
@@ -28,6 +29,7 @@ _REBOOK: Final = (
     "If that is this trade, cancel yours with the action cancel, and import the new terms under a new reference. "
     "Otherwise give --separate"
 )
+_CHANGED: Final = "somebody has corrected the trade during this import. Compare the row with its new terms"
 _HELD: Final = "it is on hold with its former terms. 'instruction hold --off' releases it"
 _STATES: Final = {State.DRAFTED: "drafted", State.WAITING: "waiting", State.FAILED: "failed", State.ENTERED: "done"}
 
@@ -73,6 +75,8 @@ class Corrections:
                 cause = f"the trade is unchanged: {refusal(outcome, self._market)}"
                 if outcome.code == Reason.ALREADY_BOOKED:
                     cause += f". {_REBOOK} {Trade(*job.row.data).reference}"
+                if outcome.code == Reason.TERMS_DIFFER:
+                    cause = _CHANGED
                 return staging.fail(job.row, "", cause)
             if not sender.is_dry_run:
                 trade = Trade(*job.row.data)
@@ -167,9 +171,9 @@ def _own_correction(trade: Trade, plan: Plan) -> tuple[Operation, ...]:
         [participant] = plan.participants
         return SetHold(plan.instruction, participant, True), Cancel(plan.instruction, participant)
     terms = trade.common_reference, trade.trade_day, trade.settle_day, trade.calendar
-    return (
-        CorrectInstruction(plan.instruction, trade.by, *terms, trade.legs, plan.counterparty, trade.venue, trade.otc),
-    )
+    place = trade.venue, trade.otc
+    correction = CorrectInstruction(plan.instruction, trade.by, *terms, trade.legs, plan.counterparty, *place)
+    return (with_guard(correction, plan.replaced) if plan.replaced else correction,)
 
 
 def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:

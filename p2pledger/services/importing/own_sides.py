@@ -14,6 +14,7 @@ from p2pledger.client.api.places import OTC
 from p2pledger.client.api.queries import Queries
 from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.instructions import corrected_terms
 from p2pledger.primitives.responses.matching import IN_DOUBT, SideStatus
 from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement
 from p2pledger.services.importing.answers import doubt_text
@@ -237,6 +238,9 @@ class OwnSideSearch(Search):
             is_held=is_stranded or line.rule == IN_DOUBT,
             counterparty=b"" if counterparty == line.counterparty else counterparty,
         )
+        if step == CORRECT and Gate.GUARDED_AMENDMENTS.applies(self._market.rules_version):
+            present = corrected_terms(line.reference, found.trade_day, line.settle_day, found.calendar, found.legs)
+            plan = plan._replace(replaced=present)
         self._staging.rewrite(row, tuple(trade), day=row.day)
         self._staging.set_plan(row, plan.stored())
         return self._staging.set_status(row, CANCELLING, [])

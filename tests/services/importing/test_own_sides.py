@@ -3,9 +3,11 @@
 from datetime import timedelta
 
 import pytest
+import trio
 
-from p2pledger import sync
+from p2pledger import Reason, sync
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
+from p2pledger.services.importing.corrections import Corrections
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, entered
 from tests.services.importing.imports import TODAY, started
@@ -222,3 +224,29 @@ def test_the_library_warns_before_it_affirms_beside_a_rival(tmp_path, caplog, p2
         assert caplog.text.count("same trade as your OURS") == 4
         flags = [f"--{name}={value}" for name, value in steps[6].items()]
         assert "your OURS" in p2pledger("instruction", "affirm", *flags, "-d", cluster.directory).talk
+
+
+def test_a_correction_keeps_the_change_that_a_clerk_makes_meanwhile(tmp_path, monkeypatch):
+    enter = Corrections.enter
+
+    async def enter_after_the_clerk(self, sender):
+        await trio.to_thread.run_sync(lambda: ledger.do("correct_instruction", **change).check())
+        await enter(self, sender)
+
+    with started(tmp_path) as cluster:
+        firms, ledger = Firms(cluster, tmp_path), cluster.ledger()
+        firms.load(SELLER, "S,4,44").check()
+        firms.load(BUYER, "B,4,45").check()
+        change = {"instruction": "B", "by": BUYER, "reference": "COMMON"}
+        with monkeypatch.context() as patch:
+            patch.setattr(Corrections, "enter", enter_after_the_clerk)
+            [problem] = firms.load(BUYER, "B,4,46", correct=True).problems
+        assert "somebody has corrected the trade" in problem.cause
+        [line] = ledger.trade_breaks(BUYER)
+        assert (line.ours.reference, line.ours.legs[1].amount) == ("COMMON", 4_500)
+
+        # An affirmation corrects the side too, and may wait for its approval.
+        digest = ledger.client.instruction(line.theirs.id).statement.digest
+        affirm = ledger.operation("affirm", instruction=line.theirs.id, account=BUYER, own_reference="B", legs=digest)
+        ledger.do("correct_instruction", **change | {"reference": "OTHER"}).check()
+        assert ledger.client.transact([affirm], *ledger.signing([affirm])).reason is Reason.TERMS_DIFFER

@@ -40,9 +40,17 @@ from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import (
+    MAX_CORRECTED_LEGS,
+    CorrectInstruction,
+    Instruct,
+    Leg,
+    Origin,
+    corrected_terms,
+)
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.responses.matching import IN_DOUBT, Affirmation
+from p2pledger.primitives.schema.amendments import with_guard
 
 
 class _Instruction(NamedTuple):
@@ -86,7 +94,7 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         raise NoView("not_affirmable", f"the common references differ: {' and '.join(references)}")
     terms = terms._replace(common_reference=references[0] if references else "")
     if side:
-        operation: Instruct | CorrectInstruction = _correction(side, target.row, terms)
+        operation: Instruct | CorrectInstruction = _correction(read, side, target.row, terms)
     else:
         operation = _new_side(read.books, account, own_reference, target.row, terms)
     if is_link and read.block.has(Gate.PLACE_OF_TRADE):
@@ -244,10 +252,15 @@ def _with_own_accounts(
     return tuple(Leg(choose(leg.giver, leg), choose(leg.taker, leg), leg.asset, leg.amount) for leg in legs)
 
 
-def _correction(side: _Instruction, target: InstructionRow, terms: _Terms) -> CorrectInstruction:
+def _correction(read: Reading, side: _Instruction, target: InstructionRow, terms: _Terms) -> CorrectInstruction:
+    """Return the correction of a side, which applies only while the side has its present terms."""
     dates = target.trade_day, target.settle_day, target.calendar
     counterparty = b"" if terms.counterparty == side.row.counterparty else terms.counterparty
-    return CorrectInstruction(side.id, side.row.by, terms.common_reference, *dates, terms.legs, counterparty)
+    correction = CorrectInstruction(side.id, side.row.by, terms.common_reference, *dates, terms.legs, counterparty)
+    row, legs = side.row, visible_legs(read.scope, read.books, *side)
+    if not read.block.has(Gate.GUARDED_AMENDMENTS) or len(legs) < row.leg_count:  # A hash would reveal hidden fees.
+        return correction
+    return with_guard(correction, corrected_terms(row.reference, row.trade_day, row.settle_day, row.calendar, legs))
 
 
 def _new_side(books: Books, account: bytes, own_reference: str, target: InstructionRow, terms: _Terms) -> Instruct:
