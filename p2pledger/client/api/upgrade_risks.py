@@ -41,8 +41,9 @@ def accept_risk() -> Iterator[None]:
     Elsewhere such a call raises InvalidInput ``risk_not_accepted``, since the ledger would halt. The block covers the
     task or thread that enters it and the tasks started in it, with all three clients.
 
-    It also lets a regulator post an order that its target could read, and skips the checks of a policy's new and
-    removed keys.
+    It also lets a regulator post an order that its target could read, skips the checks of a policy's new and removed
+    keys, lets an amendment drop items of a list, and sends a hash lock's secret although its claim may fail.
+    In general, it turns each refusal with the code ``risk_not_accepted`` into a logged warning.
     """
     token = _is_risk_accepted.set(True)
     try:
@@ -54,6 +55,14 @@ def accept_risk() -> Iterator[None]:
 def is_risk_accepted() -> bool:
     """Return whether the caller is within ``accept_risk``."""
     return _is_risk_accepted.get()
+
+
+def confirm_risk(risk: str, remedy: str) -> None:
+    """Raise InvalidInput ``risk_not_accepted``, or log the risk if it is accepted."""
+    if not _is_risk_accepted.get():
+        hint = f"Nothing was sent. {remedy}. --accept-risk or p2pledger.accept_risk() skips this check"
+        raise InvalidInput(risk, hint=hint, code="risk_not_accepted")
+    _log.warning("%s", risk)
 
 
 async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:
