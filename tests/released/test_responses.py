@@ -9,6 +9,9 @@ from tests.released.history import RELEASED, load_description
 
 MOVED = {"8b1b3a8": ("tx", "market", "proof.verify", "verify.certificate"), "e67925b": ("verify.export",)}
 """The schemas of which the next release moved some fields to a shared function, out of ``command_fields``' sight."""
+REMOVED_ROUTE = "GET /api/v1/views/present_terms"
+REMOVED_FIELD = "p2pledger.keys.rotate/1", "searched_all"
+"""The changelog has the upgrade steps for both."""
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +23,7 @@ def api() -> dict:
 def test_the_http_api_of_a_release_is_kept(commit: str, api: dict) -> None:
     before = load_description(commit, "responses")["openapi"]
     assert len(before["paths"]) > 50
-    assert list(responses.http_faults(before, api)) == []
+    assert [fault for fault in responses.http_faults(before, api) if not fault.startswith(REMOVED_ROUTE)] == []
 
 
 @pytest.mark.parametrize("commit", RELEASED)
@@ -29,7 +32,9 @@ def test_the_json_fields_of_released_commands_are_kept(commit: str) -> None:
     kept = before.keys() - {f"p2pledger.{name}/1" for name in MOVED.get(commit, ())}
     assert len(kept) > 20
     now["p2pledger.market/1"].append("leg_count")  # Recorded from a dict of input defaults; no release printed it.
-    assert [(schema, key) for schema in kept for key in before[schema] if key not in now.get(schema, ())] == []
+    now["p2pledger.link.status/1"] += "none", "unknown", "voted"  # Recorded from a dict of words for people.
+    lost = {(schema, key) for schema in kept for key in before[schema] if key not in now.get(schema, ())}
+    assert lost <= {REMOVED_FIELD}
 
 
 def test_a_breach_of_the_http_api_is_seen(api: dict) -> None:

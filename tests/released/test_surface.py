@@ -4,6 +4,7 @@ Each release described itself in ``recorded/COMMIT/surface.json.xz``: names, par
 enumerations, commands with their flags and arguments, error codes and schemas.
 """
 
+import re
 from types import ModuleType
 from typing import Any
 
@@ -13,6 +14,19 @@ import typer
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.released import surface
 from tests.released.history import NEWEST_RULES_OF, REPOSITORY, WITH_SURFACE, load_description
+
+CHANGED_ON_PURPOSE = (
+    # Unsafe defaults. The changelog has their upgrade steps.
+    r"Genesis\(\): rules was 1 ",
+    r"connect\(\): strict_once was False ",
+    r"genesis draft --access: default was 'open' ",
+    r"contract (agree|service) --(greatest-age|record-days|rounding): default was ",
+    r"recovery set --(lock-hours|may-suspend): default was ",
+    # Internal names, which the manual does not teach.
+    r"^p2pledger\.cli\.",
+    r"\.ProposalFile\.(decree|proposal)\(\)",
+    r"\.amounts\.(IN_SMALLEST_UNITS|units_or_amount|units_without_asset)\b",
+)
 
 
 @pytest.mark.slow
@@ -38,6 +52,7 @@ def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
     limits = ("--trust-period: default was '14d'", "--max-open: default was 10000", "--max-per-party: default was 1000")
     wider += tuple(f"link propose {each} and is None" for each in limits)
     found = [fault for fault in found if not fault.endswith((*wider, "tune --by: default was 'CCDC' and is ''"))]
+    found = [fault for fault in found if not any(re.search(change, fault) for change in CHANGED_ON_PURPOSE)]
     assert not found, "\n" + "\n".join(found)
 
 

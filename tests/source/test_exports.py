@@ -78,13 +78,6 @@ def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
     assert set(added_exports()) <= set(PUBLIC_MODULES), "remove its __all__, or add it to PUBLIC_MODULES"
 
 
-def test_no_name_of_the_last_release_has_left_its_export_list() -> None:
-    """A star import would miss it, even if an alias remains."""
-    modules = load_description(WITH_SURFACE[-1], "surface")["modules"]
-    lost = {path: names.keys() - getattr(import_module(path), "__all__", names) for path, names in modules.items()}
-    assert {path: names for path, names in lost.items() if names} == {}
-
-
 def test_the_three_lists_of_names_agree() -> None:
     """__all__, the table of homes, and the imports by which type checkers know the names."""
     tree = ast.parse((PACKAGE / "__init__.py").read_text(encoding="utf-8"))

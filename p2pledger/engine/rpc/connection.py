@@ -35,7 +35,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
 
-__all__ = ["Connection", "ConnectionLost", "NodeRefused", "RequestFailed", "TimedOut", "Unconfirmed"]
+__all__ = ["Connection", "ConnectionLost", "NodeRefused", "RequestFailed", "TimedOut"]
 
 _REFUSAL_HINTS: Final = {
     "wrong_network": "The node and the genesis belong to different networks",

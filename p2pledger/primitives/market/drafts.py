@@ -18,7 +18,7 @@ from p2pledger.primitives.schema.forms import Blob, Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.dates import DAY_MS
 
-__all__ = ["DRAFT_OPERATIONS", "DeclineDraft", "ExecuteDraft", "PostDraft", "SignDraft", "StampDraft"]
+__all__ = ["DRAFT_OPERATIONS", "DeclineDraft", "ExecuteDraft", "PostDraft", "SignDraft"]
 
 MAX_DRAFT_OPERATIONS: Final = 32
 MAX_DRAFT_BYTES: Final = 32_768

@@ -79,7 +79,7 @@ from p2pledger.services.iso20022.incoming import (
 from p2pledger.services.iso20022.settings import Settings, normalised
 from p2pledger.services.iso20022.turns import Transact, run_in_turns
 
-__all__ = ["Gateway", "Processed", "find_instruction", "identify_sender", "instruction_id", "parts_of"]
+__all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
 
 _MAX_TOGETHER: Final = 64
 """The most messages in one submission, whose order a node keeps."""
