@@ -4,12 +4,18 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.oversight.verification.rules_advice import RISKS, RISKS_OF_ONE_VERSION, retention_check, rules_check
+from p2pledger.oversight.verification.rules_advice import (
+    RISKS,
+    RISKS_OF_ONE_VERSION,
+    UNSTAMPED_DRAFT_RISKS,
+    retention_check,
+    rules_check,
+)
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 
 
 @pytest.mark.quick_cases("4")
-@pytest.mark.parametrize("version", [4, 5, 6, 7, 8, NEWEST_RULES])
+@pytest.mark.parametrize("version", [4, 5, 6, 7, 8, 9, NEWEST_RULES])
 async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     async with Cluster(1, directory=tmp_path / "net", rules=version, opening=False, processes=False):
         check = await trio.to_thread.run_sync(rules_check, tmp_path / "net")
@@ -18,7 +24,8 @@ async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     assert (check["ok"], check["warning"], check["found"]) == (True, version < NEWEST_RULES, f"version {version}")
     assert check["missing"] == [gate.description for gate in Gate if gate.since > version]
     own = RISKS_OF_ONE_VERSION.get(version, ())
-    assert check["risks"] == [*own, *(risk for gate, risk in RISKS.items() if gate.since > version)]
+    of_drafts = UNSTAMPED_DRAFT_RISKS if version < 10 else ()
+    assert check["risks"] == [*own, *(risk for gate, risk in RISKS.items() if gate.since > version), *of_drafts]
     assert any("different customers" in risk for risk in check["risks"]) == (version == 8)
     assert ("Do not stay on version 8" in check["advice"]) == (version < 8)
     assert ("can escape a freeze" in check["advice"]) == (version < 7)

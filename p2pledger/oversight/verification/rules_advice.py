@@ -14,6 +14,7 @@ from p2pledger.cluster.rules import rules_standing
 from p2pledger.engine.directory.config import GENESIS_FILE
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.market.drafts import StampDraft
 
 _ANSWER_S: Final = 20.0
 RISKS: Final = {
@@ -63,8 +64,19 @@ RISKS: Final = {
     Gate.LABELLED_CHARGES: "A fee can make a funded trade fail, take it out of netting, or prevent its cancellation.",
     Gate.RECORDED_OBSTACLES: "A funded trade can miss its day, and the wrong side can pay the penalty.",
     Gate.LOCKS_RESPECT_DATES: "A counterparty's early lock can take the units that a firm needs for today's trades.",
+    Gate.GUARDED_AMENDMENTS: "The later of two concurrent amendments, or a late draft of one, undoes the other.",
+    Gate.COUPONS_OUTDATE_PRICES: "A bid from before a coupon's record date can pay the full price and lose the coupon.",
+    Gate.FIXINGS_WAIT_FOR_THEIR_DAY: "A contract with a greatest age can be fixed at the price of an earlier day.",
+    Gate.PROGRAMS_READ_CORRECTIONS: "A program that calls `price` can pay on a value that has been corrected.",
+    Gate.ESCROWS_CHECK_BENEFICIARY: "A drafted hash lock can open for a beneficiary that may not receive the units.",
 }
 """For each version gate, the risk to a network whose rules version lacks it: by version, the gravest first."""
+
+UNSTAMPED_DRAFT_RISKS: Final = (
+    "A draft file that was signed before a split can be sent after it, and then counts new units.",
+    "A draft that travels by two routes at once, such as a file and a posting, can settle twice.",
+)
+"""The risks of every version that lacks the operation ``stamp_draft``, which needs no gate."""
 
 RISKS_OF_ONE_VERSION: Final = {
     8: (
@@ -94,6 +106,8 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
     missing = [gate.description for gate in Gate if not gate.applies(version)]
     risks = [*RISKS_OF_ONE_VERSION.get(version, ())]
     risks += [risk for gate, risk in RISKS.items() if not gate.applies(version)]
+    if not StampDraft.exists_in(version):
+        risks += UNSTAMPED_DRAFT_RISKS
     advice = ""
     if missing:
         how = (
