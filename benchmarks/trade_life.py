@@ -72,6 +72,7 @@ _GENESIS = Genesis(
     registers=(Register("CSD", "csd", "csd"),),
     rules=NEWEST_RULES,
     parameters=Parameters(retention_days=_RETENTION_DAYS, replay_window=100_000),
+    exact_parameters=True,
 ).check()
 _SPEC = Chainspec.of(_GENESIS)
 

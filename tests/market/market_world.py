@@ -130,6 +130,7 @@ def genesis(**parameters: int) -> Genesis:
             Register("CMBC", "cmbc", "cash at CMBC"),
         ),
         parameters=replace(PARAMETERS, **parameters),
+        exact_parameters=True,
         rules=NEWEST_RULES if parameters.get("retention_days") or parameters.get("party_access") else FIRST_RULES,
     ).check()
 

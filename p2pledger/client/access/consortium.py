@@ -172,6 +172,7 @@ class Consortium:
                 *(Register(plan.register, plan.name, f"Register of {plan.name}") for plan in members if plan.register),
             ),
             parameters=with_overrides(engine, parameters, overrides) if overrides else parameters,
+            exact_parameters=True,
             profile=profile,
             engine=engine,
             money=initial_balances(profile, engine, list(plans), node_keys),

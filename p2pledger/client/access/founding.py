@@ -250,6 +250,7 @@ class FoundingFile:
             ),
             self.rules,
             application=self.application,
+            exact_parameters=True,
         )
 
     @cached_property

@@ -124,6 +124,7 @@ class Market:
             ),
             registers=(Register("CSDC", "depository", "Bonds"), Register("BANK", "bank", "Money")),
             parameters=self._parameters(validators, interval_ms, depth, epoch_blocks or _EPOCH_BLOCKS),
+            exact_parameters=True,
             money=tuple(Money(genesis_account_id(name), _MONEY) for name in names) if self._has_money else (),
             stakes=tuple(
                 Stake(account_of_key(key), _STAKE, key)

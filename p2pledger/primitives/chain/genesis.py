@@ -26,7 +26,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Mapping
-from dataclasses import fields, replace
+from dataclasses import field, fields, replace
 from functools import cached_property
 from itertools import accumulate
 from types import MappingProxyType
@@ -97,6 +97,8 @@ _PARAMETER_GATES: Final = {
     "party_access": Gate.PARTY_ACCESS,
 }
 _NOT_GIVEN: Final = Parameters()
+_FIRST_RULES_WITH_DEFAULTS: Final = 10
+"""Whoever asks for earlier rules, and gives the parameters, usually rebuilds the genesis of an existing network."""
 
 
 def default_engine(profile: str) -> str:
@@ -197,7 +199,10 @@ class Genesis:
     members: tuple[Member, ...]
     registers: tuple[Register, ...]
     parameters: Parameters = _NOT_GIVEN
-    """By default those of ``network genesis draft``: the network is closed, and retires its finished records."""
+    """By default those of ``network genesis draft``: the network is closed, and retires its finished records.
+
+    To change single ones, use ``overrides``. A ``Parameters`` replaces them all, and has 0 for those that it omits.
+    """
     profile: str = "consortium"
     engine: str = "simplex"
     money: tuple[Money, ...] = ()
@@ -209,10 +214,31 @@ class Genesis:
     application: GenesisApplication | None = None
     """The application that the validators run. Without one, they run no code but the ledger's."""
 
+    overrides: Mapping[str, int] | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """Parameters to change, such as ``{"block_bytes": 4_000_000}``. The others keep their values."""
+    exact_parameters: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    """Whether the zeros in ``parameters`` are meant. If not, rules version 10 refuses one that ends a safe default."""
+
     def __post_init__(self) -> None:
-        if self.parameters is _NOT_GIVEN:
-            defaults = founding_defaults(self.profile, self.engine, self.rules, self.application)
-            object.__setattr__(self, "parameters", Parameters(**defaults))
+        parameters, overrides = self.parameters, self.overrides or {}
+        defaults = founding_defaults(self.profile, self.engine, self.rules, self.application)
+        if parameters is _NOT_GIVEN:
+            parameters = Parameters(**defaults)
+        elif not self.exact_parameters and self.rules >= _FIRST_RULES_WITH_DEFAULTS:
+            lost = [
+                name for name in defaults if defaults[name] and not (getattr(parameters, name) or name in overrides)
+            ]
+            if lost:
+                raise BadConfiguration(
+                    f"these parameters would turn off {', '.join(lost)}",
+                    why="a new network has them on, but Parameters() has 0 for each that it omits",
+                    hint="Give overrides={...} instead, with the parameters to change, or pass exact_parameters=True",
+                    code="setting_missing",
+                )
+        object.__setattr__(self, "parameters", parameters.with_overrides(overrides) if overrides else parameters)
+        # A copy takes the resulting parameters as they are.
+        object.__setattr__(self, "overrides", None)
+        object.__setattr__(self, "exact_parameters", True)
 
     def check(self) -> Genesis:
         """Raise BadConfiguration, naming the entry, if the genesis is inconsistent."""
@@ -469,6 +495,7 @@ class Genesis:
             tuple(money),
             tuple(stakes),
             entry.integer("rules") if later else FIRST_RULES,
+            exact_parameters=True,
         )
         if has_application:
             item = Fields(entry.array("application", most=4), what="application", count=4)

@@ -105,6 +105,22 @@ def test_a_genesis_has_the_defaults_of_a_draft(market: Market) -> None:
     assert Genesis.decode(first.encode()) == first
 
 
+def test_setting_one_parameter_of_a_genesis_keeps_the_other_defaults(market: Market) -> None:
+    market.init("A", *KEEPER)
+    market.draft(["A"])
+    drafted = FoundingFile.load(market.founding).genesis
+    founders = drafted.name, drafted.time_ms, drafted.validators, drafted.members, drafted.registers
+    made = Genesis(*founders, overrides={"replay_window": 777})
+    assert made.parameters == replace(drafted.parameters, replay_window=777)
+    assert Genesis(*founders, made.parameters) == made
+    with pytest.raises(BadConfiguration, match="would turn off starts_closed, accredited_issuers"):
+        Genesis(*founders, Parameters(replay_window=777))
+    with pytest.raises(BadConfiguration, match="voted_powers"):
+        Genesis(*founders, Parameters(starts_closed=1))
+    opened = Genesis(*founders, Parameters(replay_window=777), exact_parameters=True)
+    assert Genesis.decode(opened.encode()) == replace(made, parameters=Parameters(replay_window=777)) == opened
+
+
 def test_a_network_without_a_register_is_closed_and_its_first_keeper_keeps_it_so(market: Market) -> None:
     market.init("A", "--role", "bank")
     market.draft(["A"])

@@ -43,6 +43,7 @@ def genesis_of(validators: int, **changes: Any) -> Genesis:
         "members": (Member("bank", Policy.of(BANK_KEY.public_key), ("central_bank", "depository")),),
         "registers": (Register("BANK", "bank", "The bank's books"),),
         "parameters": Parameters(),
+        "exact_parameters": True,
         "rules": FIRST_RULES,
     }
     return Genesis(**{**settings, **changes}).check()

@@ -161,6 +161,7 @@ def genesis(engine: str, retention_days: int = 0) -> Genesis:
             duplicate_window_days=5 * retention_days,
         ),
         rules=NEWEST_RULES if retention_days else FIRST_RULES,
+        exact_parameters=True,
         money=tuple(Money(account(name), 10_000_000) for name in members if name != WITHOUT_MONEY),
         stakes=tuple(Stake(account("keeper"), STAKED, seat.key) for seat in SEATS) if engine == "pos" else (),
     ).check()
