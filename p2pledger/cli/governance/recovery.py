@@ -36,7 +36,10 @@ NewKeyOption = Annotated[
         "--new-key", metavar="KEY", help="A key file, a card, or a key with its check digits; may be repeated."
     ),
 ]
-NeededOption = Annotated[int, typer.Option("--keys-needed", min=1, help="The number of new keys that must sign.")]
+NeededOption = Annotated[
+    int | None,
+    typer.Option("--keys-needed", min=1, help="The number of new keys that must sign; required if there are several."),
+]
 HoursOption = Annotated[
     int, typer.Option("--lock-hours", min=0, help="The time lock, in hours, before new keys take effect.")
 ]
@@ -109,7 +112,7 @@ def start(
     who: WhoArgument,
     new_key: NewKeyOption,
     by: ByOption,
-    keys_needed: NeededOption = 1,
+    keys_needed: NeededOption = None,
     suspend: Annotated[bool, typer.Option("--suspend", help="Suspend the current keys immediately.")] = False,
     *,
     sending: _Sending,
@@ -134,7 +137,7 @@ def order(
     document: Annotated[
         Path, typer.Option("--document", metavar="FILE", help="The legal basis. Only its SHA-256 hash is sent.")
     ],
-    keys_needed: NeededOption = 1,
+    keys_needed: NeededOption = None,
     lock_hours: HoursOption = 72,
     *,
     sending: _Sending,
@@ -191,11 +194,14 @@ def _listed(names: Sequence[str]) -> str:
     return json.dumps(list(names))  # A name may have a comma in it.
 
 
-def _policy(keys: Sequence[str], needed: int) -> str:
+def _policy(keys: Sequence[str], needed: int | None) -> str:
     """Return the policy of these keys. Its keys are checked when the operation is built."""
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.primitives.keys import parse_public_key
 
+    if needed is None and len(keys) > 1:
+        what = f"it is not stated how many of the {len(keys)} new keys must sign"
+        raise InvalidInput(what, hint="Give --keys-needed", code="missing_field")
     found = []
     for key in keys:
         if key.endswith(".toml"):
@@ -205,7 +211,7 @@ def _policy(keys: Sequence[str], needed: int) -> str:
         else:
             parse_public_key(key)
             found.append(key)
-    return f"{needed} of {', '.join(found)}"
+    return f"{needed or 1} of {', '.join(found)}"
 
 
 def _text(told: Recovery, names: Names) -> str:

@@ -7,7 +7,6 @@ its check digits, or is already in the account's policy.
 
 from __future__ import annotations
 
-import logging
 import re
 from collections.abc import Collection, Iterable
 from functools import partial
@@ -15,9 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.upgrade_risks import is_risk_accepted
+from p2pledger.client.api.upgrade_risks import confirm_risk
 from p2pledger.primitives.chain.transactions import Open, SetPolicy
-from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import has_valid_sum, parse_public_key
 from p2pledger.primitives.notation.operations import parse_field
 from p2pledger.primitives.policies import Policy
@@ -29,7 +27,7 @@ if TYPE_CHECKING:
 
 _WRITTEN_KEY: Final = re.compile(r"(?<![^\s,])(?P<key>[0-9a-fA-F]{64})(?P<check>-[0-9a-fA-F]+)?(?![^\s,:])")
 _MAX_SHOWN_ACCOUNTS: Final = 10
-_OVERRIDE: Final = "--accept-risk or p2pledger.accept_risk() skips this check"
+_RECOVERIES: Final = ("start_recovery", "order_recovery")
 
 
 async def with_checked_policy(client: Queries, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
@@ -47,18 +45,18 @@ async def with_checked_policy(client: Queries, names: Names, operation: str, fie
         before = Policy.decode((await client.party(account)).policy)
     unchecked = _find_unchecked_keys(written, {*names.keys.values(), *dict(before.keys if before else ())})
     if unchecked:
-        _confirm(
+        confirm_risk(
             f"key {unchecked[0].hex()} has no check digits, and a typing error in it could lock the account",
             "Give the key as 'p2pledger keys show' prints it for policies, which is Keypair.checked_public_key, "
             "or give its card or the name of its key file",
         )
+    if operation in _RECOVERIES:
+        await _confirm_recovery(client, account, policy)
     if before is None or operation != operation_name(SetPolicy):
         return {**fields, "policy": text}
     if others := await _find_other_accounts(client, account, dict(before.keys).keys() - dict(policy.keys).keys()):
-        more = f" and {len(others) - _MAX_SHOWN_ACCOUNTS} more" if others[_MAX_SHOWN_ACCOUNTS:] else ""
-        listed = ", ".join(each.hex() for each in others[:_MAX_SHOWN_ACCOUNTS]) + more
-        _confirm(
-            f"a removed key would still sign for the party's other accounts: {listed}",
+        confirm_risk(
+            f"a removed key would still sign for the party's other accounts: {_listed(others)}",
             "Change their policies first, or replace your own key in all accounts with 'p2pledger keys rotate'",
         )
     has_version = re.search(r" version \d+$", text, re.IGNORECASE)
@@ -87,6 +85,31 @@ def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:
     return unchecked
 
 
+async def _confirm_recovery(client: Queries, party: bytes, policy: Policy) -> None:
+    """Refuse to recover a party while a replaced key would stay in force in another of its accounts."""
+    try:
+        present = (await client.recovery(party)).statement.keys  # Unlike the account, it shows suspended keys.
+    except RequestFailed as error:
+        if error.code != "not_entitled":
+            raise
+        return
+    replaced, exposed = {each.key for each in present} - dict(policy.keys).keys(), []
+    for account in await _find_other_accounts(client, party, replaced):
+        pending = [line for line in (await client.recovery(account)).statement.latest if line.status == "pending"]
+        if not pending or any(each.key in replaced for each in pending[0].keys):
+            exposed.append(account)
+    if exposed:
+        confirm_risk(
+            f"a replaced key would still sign for the party's other accounts: {_listed(exposed)}",
+            "Start their recoveries first, or change their policies",
+        )
+
+
+def _listed(accounts: list[bytes]) -> str:
+    more = f" and {len(accounts) - _MAX_SHOWN_ACCOUNTS} more" if accounts[_MAX_SHOWN_ACCOUNTS:] else ""
+    return ", ".join(each.hex() for each in accounts[:_MAX_SHOWN_ACCOUNTS]) + more
+
+
 async def _find_other_accounts(client: Queries, party: bytes, keys: set[bytes]) -> list[bytes]:
     """Return a party's further accounts that have any of these keys; none if ``party`` is an ordinary account."""
     try:
@@ -96,9 +119,3 @@ async def _find_other_accounts(client: Queries, party: bytes, keys: set[bytes]) 
             raise
         return []
     return [line.account for line in lines if line.account != party and any(each.key in keys for each in line.keys)]
-
-
-def _confirm(risk: str, remedy: str) -> None:
-    if not is_risk_accepted():
-        raise InvalidInput(risk, hint=f"Nothing was sent. {remedy}. {_OVERRIDE}", code="risk_not_accepted")
-    logging.getLogger("p2pledger").warning("%s", risk)

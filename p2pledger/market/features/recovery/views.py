@@ -25,7 +25,7 @@ from p2pledger.primitives.responses.keys import (
 )
 from p2pledger.primitives.responses.views import TaskLine
 
-__all__ = ["account_keys", "recovery", "recovery_tasks"]
+__all__ = ["recovery", "recovery_tasks"]
 
 MAX_SEARCHED_KEYS: Final = 1_024
 MAX_SIGNATURES: Final = 2
@@ -101,7 +101,22 @@ def recovery_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterat
             what = f"the guardians of {name} will change; if it did not ask for this, its key is stolen"
         else:
             what = f"{' and '.join(map(read.called, row.by))} will replace the keys of {name}; cancel if that is wrong"
+            if one == account and (others := _unrecovered_accounts(read, account, row, accounts)):
+                more = f" and {len(others) - 1} more of its accounts" if others[1:] else ""
+                what += f". A replaced key would still sign for {read.called(others[0])}{more}"
         yield TaskLine("check_recovery", account, one, item.time_ms, what)
+
+
+def _unrecovered_accounts(read: Reading, account: bytes, row: RecoveryRow, accounts: set[bytes]) -> list[bytes]:
+    """Return the other accounts in which a key that this recovery replaces would stay in force."""
+    before = row.suspended[0] if row.suspended else require_account(read.books, account).policy
+    replaced = dict(before.keys).keys() - dict(row.policy.keys).keys()
+    return [
+        other
+        for other in sorted(accounts - {account})
+        if replaced
+        & dict((pending_recovery(read.books, other) or require_account(read.books, other)).policy.keys).keys()
+    ]
 
 
 def _line(row: RecoveryRow) -> RecoveryLine:
