@@ -37,7 +37,7 @@ async def test_a_repurchase_and_a_missed_margin_call() -> None:
         ).check()
         for days, price in ((-1, "100"), (3, "96")):
             (await ledger.do("publish_value", by="CSDC", name=BOND, day=after(days), value=price)).check()
-        terms = {"seller": "broker-1", "buyer": "broker-2", "asset": BOND, "units": 160, "money": CASH}
+        terms = {"seller": "broker-1", "buyer": "broker-2", "asset": BOND, "units": 160, "money": CASH, "rate": "0%"}
         (await ledger.do("open_repo", **terms, kind="title_transfer", end_day=after(3))).check()
         (await ledger.do("open_repo", **terms, kind="pledged_repo")).check()
         await wait(0, lambda book: [line.status for line in book.lines] == ["running"] * 2)

@@ -2,6 +2,9 @@
 
 Without these optional fields, ``take_offer`` and ``exercise_options`` pay whatever their record asks at execution. An
 offer's identifier can return with other terms, and a split changes a grant's price.
+
+``open_repo`` and ``substitute_repo`` otherwise take their amount from the published price at execution. That is the
+price which their signers see if they are sent at once, perhaps together with that price. So only drafts state it.
 """
 
 from __future__ import annotations
@@ -22,17 +25,18 @@ from p2pledger.primitives.schema.forms import Operation
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
 
-_UNKNOWN_RECORD: Final = ("unknown_offer", "unknown_grant")
+_UNKNOWN_RECORD: Final = ("unknown_offer", "unknown_grant", "no_price")
 
 
 async def with_expected_terms(client: Client, operations: Sequence[Operation], *, is_draft: bool) -> list[Operation]:
     """Return the operations with their expected terms, in one request. Those that state some stay as they are.
 
     Without its record, an operation that is sent at once stays as it is too, for the ledger to refuse. A draft raises
-    InvalidInput ``unknown_offer`` or ``unknown_grant``, since a record with any terms could exist before it is signed.
+    InvalidInput ``unknown_offer``, ``unknown_grant`` or ``no_price``, since any terms could apply when it executes.
     """
     done = list(operations)
     lacking = [at for at, each in enumerate(done) if each.expects and not any(_stated(each))]
+    lacking = [at for at in lacking if is_draft or not done[at].is_market_priced]
     if not lacking:
         return done
     queries = [("view", ("expected_terms", (encode(done[at].values()),))) for at in lacking]

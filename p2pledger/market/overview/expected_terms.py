@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from fractions import Fraction
+from math import ceil
+
 from p2pledger.market.features.cap_table.grants import open_grant
 from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.repo.cover import Prices
+from p2pledger.market.features.repo.rows import AgreementRow, RepoRow
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import decode_operation
@@ -11,11 +16,13 @@ from p2pledger.primitives.codec import U64_MAX, Fields, encode
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.market.repos import OpenRepo, SubstituteRepo, agreement_id
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.amendments import MAX_QUERY_BYTES, ExpectedTerms
 
 
 def expected_terms(read: Reading, fields: Fields) -> ExpectedTerms:
-    """Return a ``take_offer`` with its totals, or an ``exercise_options`` with its price."""
+    """Return a ``take_offer`` with its totals, an ``exercise_options`` with its price, or a repo with its amounts."""
     match operation := decode_operation(fields.binary("operation", most=MAX_QUERY_BYTES)):
         case TakeOffer():
             stated = _with_totals(read, operation)
@@ -23,6 +30,10 @@ def expected_terms(read: Reading, fields: Fields) -> ExpectedTerms:
             return ExpectedTerms(encode((stated if is_in_force else operation).values()))
         case ExerciseOptions():
             return ExpectedTerms(encode(_with_price(read, operation).values()))
+        case OpenRepo():
+            return ExpectedTerms(encode(_with_cash(read, operation).values()))
+        case SubstituteRepo():
+            return ExpectedTerms(encode(_with_units(read, operation).values()))
     raise NoView("bad_arguments", "this operation has no expected terms")
 
 
@@ -42,3 +53,37 @@ def _with_price(read: Reading, exercise: ExerciseOptions) -> ExerciseOptions:
     if row is None or not read.scope.may_read_any((row.terms.holder, row.company), exercise.asset):
         raise NoView("unknown_grant", f"the share class has no open grant {exercise.grant} that you may read")
     return replace(exercise, price=row.price)
+
+
+def _with_cash(read: Reading, repo: OpenRepo) -> OpenRepo:
+    price = _collateral_price(read, agreement_id(repo.seller, repo.buyer, repo.money), repo.asset, is_new=True)
+    return replace(repo, cash=_in_range(int(repo.units * price)))
+
+
+def _with_units(read: Reading, substitution: SubstituteRepo) -> SubstituteRepo:
+    row = read.books.row(RepoRow, RepoRow.key(substitution.repo))
+    if row is None or not read.scope.may_read_any((row.seller, row.buyer)):
+        raise NoView("no_price", "there is no such repo that you may read")
+    price = _collateral_price(read, row.agreement, substitution.asset, is_new=False)
+    return replace(substitution, units=_in_range(ceil(row.cash / price)))
+
+
+def _collateral_price(read: Reading, agreement: bytes, asset: bytes, *, is_new: bool) -> Fraction:
+    """Return today's price of a smallest unit, less its haircut."""
+    row = read.books.row(AgreementRow, AgreementRow.key(agreement))
+    if row is None or not read.scope.may_read_any((row.terms.by, row.terms.other)):
+        raise NoView("no_price", "the two have no master agreement in this money that you may read")
+    if all(each.asset != asset for each in row.terms.eligible):
+        raise NoView("no_price", f"{asset_text(asset)} is not eligible under the master agreement")
+    try:
+        price = Prices(read.books, read.block, row.terms, is_new=is_new).of(asset)
+    except Refused as refusal:
+        raise NoView("no_price", refusal.rule or f"{asset_text(asset)} has no price") from None
+    if not price:
+        raise NoView("no_price", f"{asset_text(asset)} is worth nothing")
+    return price
+
+
+def _in_range(amount: int) -> int:
+    """An amount of 0 would leave it open again."""
+    return min(max(1, amount), U64_MAX)

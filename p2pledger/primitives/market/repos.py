@@ -89,7 +89,7 @@ class AgreeRepoTerms(Operation):
     rules_version: ClassVar[int] = 4
     article = _REPOS_ARTICLE
     command = Command("repo agree-terms", "Make or amend a master agreement; do this first.")
-    amends = Amends(key=("by", "other", "money"))
+    amends = Amends(key=("by", "other", "money"), lists=("eligible",))
 
     by: Account
     """One side of the agreement."""
@@ -132,6 +132,8 @@ class OpenRepo(Operation):
     command = Command("repo open", "Open a repo or a pledge.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     retires_as = "repo"
+    expects = ("cash",)
+    is_market_priced = True
 
     seller: Account
     """The side that delivers the collateral and owes the cash."""
@@ -215,6 +217,8 @@ class SubstituteRepo(Operation):
     command = Command("repo substitute", "Substitute the collateral.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True
+    expects = ("units",)
+    is_market_priced = True
 
     repo: Reference
     asset: AssetName

@@ -707,6 +707,8 @@ class Operation(SchemaRecord):
     """Set if sending the operation again replaces several terms of a record (``amendments.py``)."""
     expects: ClassVar[tuple[str, ...]] = ()
     """The optional fields that state the price of an existing record. Clients fill them in if all are omitted."""
+    is_market_priced: ClassVar[bool] = False
+    """Whether omitting those fields means today's published price. Clients then fill them in only for later signers."""
     refers_to: ClassVar[Mapping[str, str]] = {}
     """The kind of record that each ``Reference`` field identifies, where the field's name is not that kind. Clients use
     it to complete abbreviated identifiers. If the kind is empty, the identifier must be given in full.
