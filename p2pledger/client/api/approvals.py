@@ -21,9 +21,10 @@ from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, ope
 from p2pledger.client.api.booking_warnings import require_no_unattributed
 from p2pledger.client.api.client import Client, Outcome, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
-from p2pledger.client.api.draft_stamps import request_salt_prefix, require_usable
+from p2pledger.client.api.draft_stamps import require_usable
 from p2pledger.client.api.drafts import Draft, format_columns
 from p2pledger.client.api.idempotency import request_digest
+from p2pledger.client.api.key_routes import request_salt_prefix, require_not_sent
 from p2pledger.client.api.labels import names_with_labels
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, no_signers_error
 from p2pledger.client.api.order_disclosure import confirm_disclosure
@@ -232,6 +233,8 @@ class ApprovalQueue:
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
             steps.append((draft[:16] if draft else post.salt, operations if is_own else (post, SignDraft(post.id, by))))
         first = await self._find_first(by, salt) if once else b""
+        if once and not first:
+            await self._read(partial(require_not_sent, self.client, by, once))
         for operations in () if first or separate else transactions:
             await self._read(partial(require_no_unattributed, self.client, operations, by))
         for operations in () if first else transactions:

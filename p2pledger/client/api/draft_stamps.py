@@ -8,10 +8,10 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from functools import partial
-from hashlib import sha256
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from p2pledger.client.api.clocks import read_node_clock
+from p2pledger.client.api.key_routes import find_requests
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import Open, Operation
@@ -21,7 +21,6 @@ from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, STAMP_LIFETIME_DAYS, StampDraft
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.parties import RegisterParty
-from p2pledger.primitives.responses.approvals import ApprovalList
 from p2pledger.primitives.text.dates import time_text
 
 if TYPE_CHECKING:
@@ -104,16 +103,8 @@ async def _require_not_posted(client: Client, draft: Draft, account: bytes) -> N
 
 
 async def _require_not_requested(client: Client, draft: Draft, account: bytes) -> None:
-    prefix = request_salt_prefix(draft.id.hex()).hex()
-    requests = await fetch_all_pages(lambda after: client.view(ApprovalList, "approvals", account, after))
-    for line in requests.statement.lines:
-        if line.salt.startswith(prefix) and (line.pending_count or line.executed_count):
-            raise _other_route_error(f"is in the approval request {line.id.hex()}")
-
-
-def request_salt_prefix(key: str) -> bytes:
-    """Return the part of an approval request's salt that stands for its idempotency key."""
-    return sha256(key.encode(errors="replace")).digest()[:10]
+    for _, line in await find_requests(client, account, [draft.id.hex()]):
+        raise _other_route_error(f"is in the approval request {line.id.hex()}")
 
 
 def _other_route_error(state: str) -> InvalidInput:
