@@ -19,7 +19,7 @@ from web3 import Web3
 from web3.contract import Contract
 from web3.types import BlockIdentifier, TxReceipt
 
-from p2pledger import Outcome, SignedTransaction, sync
+from p2pledger import Outcome, SignedTransaction, accept_risk, sync
 
 CLAIM_MARGIN_S = 2 * 3_600
 """The time that the seller's claim gets to become final on Ethereum."""
@@ -149,7 +149,8 @@ class Buyer(Party):
         if hashlib.sha256(secret).digest() != self.terms.secret_hash:
             return None
         escrow = self._build_escrow().id
-        return self.ledger.do("fulfil_escrow", signers=[self.terms.buyer], escrow=escrow, preimage=secret).check()
+        with accept_risk():  # The secret is public, so even a claim at the last moment can only gain.
+            return self.ledger.do("fulfil_escrow", signers=[self.terms.buyer], escrow=escrow, preimage=secret).check()
 
     def _build_escrow(self) -> Any:
         return self.ledger.operation("open_escrow", **self.terms.bond_lock)

@@ -12,7 +12,7 @@ from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.approvals import ForApprovalOption
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption, ended
 from p2pledger.cli.trading import posted_drafts
 from p2pledger.cli.trading.booking_checks import SeparateOption, check_file
@@ -140,6 +140,7 @@ def send(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.draft_stamps import require_single_route
     from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.hash_locks import confirm_claims
     from p2pledger.client.api.upgrade_risks import upgrade_risks
 
     remote = RemoteNetwork(sending.directory)
@@ -148,6 +149,8 @@ def send(
     async def run() -> Ending:
         async with remote.connect(node=sending.node) as client:
             confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
+            with risk_scope(accept_risk):
+                await confirm_claims(client, draft.transaction.operations)
             await check_file(client, draft, allows_similar=separate)
             await require_single_route(client, draft, "file")
             return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)

@@ -19,6 +19,7 @@ from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.draft_stamps import require_usable
 from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
 from p2pledger.client.api.expiry import duration_ms
+from p2pledger.client.api.hash_locks import confirm_claims
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.order_disclosure import confirm_disclosure
 from p2pledger.client.api.paging import fetch_all_pages
@@ -183,6 +184,7 @@ class PostedDrafts:
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
         asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
         await self._read_with_retry(partial(confirm_disclosure, self.client, body.operations, self.warn))
+        await self._read_with_retry(partial(confirm_claims, self.client, [post]))
         signs = sign and by in asked and len(asked) > 1
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
         return await self.get(post.id, has_sent=True)

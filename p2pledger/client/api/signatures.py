@@ -11,6 +11,7 @@ from p2pledger.client.api.booking_warnings import report_bookings, require_new_i
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.draft_stamps import require_single_route, require_usable
 from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.hash_locks import confirm_claims
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -64,6 +65,7 @@ class SignatureCalls(LedgerBase):
         signed = draft.signed
         await self._read_with_retry(lambda: require_single_route(self.client, draft, "file"), timeout_s)
         await self._read_with_retry(lambda: confirm_upgrades(self.client, draft.transaction.operations), timeout_s)
+        await self._read_with_retry(lambda: confirm_claims(self.client, draft.transaction.operations), timeout_s)
         if not separate:
             operations, warn = draft.transaction.operations, logging.getLogger("p2pledger").warning
             found = await self._read_with_retry(
