@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 
 from p2pledger import core
 from p2pledger.client.access.keyfiles import development_keypair
+from p2pledger.client.api.amendments import confirm_dropped_items
 from p2pledger.client.api.application_results import (
     ApplicationEvent,
     CallResult,
@@ -121,6 +122,7 @@ class Sandbox(Chain):
                 for code in sorted({asset[12:].rstrip(b"\0").decode() for asset in assets})
             ),
             parameters=Parameters().with_overrides(overrides or {}),
+            exact_parameters=True,
             rules=convert_integer(rules),
             application=genesis_entry(code, callers) if code else None,
         )
@@ -150,6 +152,7 @@ class Sandbox(Chain):
         key = parse_key(kind, plain, names)
         present = encode_terms(kind, () if key is None else PRESENT_TERMS[kind](Books(self.state), *key))
         amendment = parse_amendment(kind, plain, names, salt, present, 0)
+        confirm_dropped_items(amendment, present, names, self.time_ms)
         return with_guard(amendment, present) if Gate.GUARDED_AMENDMENTS.applies(self.genesis.rules) else amendment
 
     def _decimals(self) -> dict[bytes, int]:

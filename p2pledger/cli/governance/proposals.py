@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, counted, emit, list_command, print_lis
 from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import DraftSending, Sending, finish, refuse_simulated_draft, with_key
 from p2pledger.cli.shared.views import emit_statement, number_named, plain_of, read_view
 
@@ -73,7 +73,8 @@ def make(
     written = _written(file, settings or (), title)
 
     async def operation(client: Client, account: bytes, names: Names) -> Propose:
-        made = await written.proposal(client, account, os.urandom(16), names)
+        with risk_scope(accept_risk):
+            made = await written.proposal(client, account, os.urandom(16), names)
         if not unknown_rules:
             _require_known_rules(made.options)
         return made
@@ -137,7 +138,13 @@ def withdraw(proposal: _Number, by: SignerOption, sending: DraftSending) -> None
 @app.command()
 @command
 def decree(
-    by: SignerOption, file: _File = None, settings: _Set = None, title: _Title = "", *, sending: _Proposing
+    by: SignerOption,
+    file: _File = None,
+    settings: _Set = None,
+    title: _Title = "",
+    *,
+    sending: _Proposing,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Make changes without a vote, as the designated operator.
 
@@ -149,9 +156,10 @@ def decree(
     written = _written(file, settings or (), title)
 
     async def operation(client: Client, account: bytes, names: Names) -> Decree:
-        return await written.decree(client, account, os.urandom(16), names)
+        with risk_scope(accept_risk):
+            return await written.decree(client, account, os.urandom(16), names)
 
-    _send(operation, by, sending)
+    _send(operation, by, sending, accept_risk=accept_risk)
 
 
 @app.command()

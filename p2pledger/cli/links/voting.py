@@ -11,6 +11,7 @@ import typer
 from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, require_none_skipped, with_ledgers
 from p2pledger.cli.options import JsonOption, SignerOption
 from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id
+from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.views import plain_of, time_text
 from p2pledger.cli.shared.waiting import print_waits
 from p2pledger.primitives.errors import InvalidInput
@@ -81,10 +82,11 @@ def propose(
     directories: DirectoriesOption = None,
     as_json: JsonOption = False,
     no_caps: Annotated[bool, typer.Option("--no-caps", help="Remove the caps of the link that is renewed.")] = False,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Propose a link to another network, or renew one. The other network must vote a link back.
 
-    A renewal keeps the limits that it does not name. Any --cap replaces all of the link's caps.
+    A renewal keeps the limits that it does not name. With --cap, give all caps; to drop one needs --accept-risk.
 
     \b
     Example: p2pledger link propose cash.description --name cash --by CCDC -d securities
@@ -104,7 +106,8 @@ def propose(
     async def work(linked: LinkedLedgers) -> ProposalLine:
         return await linked.propose_link(_own(linked, on, other), other, by=by, name=name, caps=capped, **limits)
 
-    line = with_ledgers(directories, work)
+    with risk_scope(accept_risk):
+        line = with_ledgers(directories, work)
     _tell(line, as_json)
     say(f"next, each voter: p2pledger link vote {line.number} FILE --by MEMBER")
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from p2pledger.client.api.upgrade_risks import confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import encode
+from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
+from p2pledger.primitives.notation.operations import format_value
 from p2pledger.primitives.responses.amendments import AMENDED_TERMS_VIEW, AmendedTerms
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
@@ -21,7 +23,8 @@ from p2pledger.primitives.schema.amendments import (
     term_fields,
     with_guard,
 )
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Day, Field, ListOf, Operation, Record
+from p2pledger.primitives.text.dates import DAY_MS
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -29,6 +32,7 @@ if TYPE_CHECKING:
 
 _AmendmentT = TypeVar("_AmendmentT")
 _NO_FIELDS: Final[Mapping[str, Any]] = {}
+_MAX_SHOWN_ITEMS: Final = 10
 
 
 async def build_amendment(
@@ -52,7 +56,10 @@ async def build_amendment(
     if key is None or fields.get("replaced_digest"):  # A new record, or a complete amendment in its text form.
         return parse_amendment(kind, {**first_terms, **fields}, names, salt, (), now_ms)
     if same := [each for each in earlier if type(each) is kind and key_of(each) == key]:
-        return parse_amendment(kind, fields, names, salt, encode_terms(kind, same[-1:]), now_ms)
+        present = encode_terms(kind, same[-1:])
+        amendment = parse_amendment(kind, fields, names, salt, present, now_ms)
+        confirm_dropped_items(amendment, present, names, now_ms)
+        return amendment
     can_guard = await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS)
     try:
         present = await fetch_terms(client, kind, key)
@@ -70,7 +77,45 @@ async def build_amendment(
         # All terms replace whatever is in force. Fewer can only be first terms, or the ledger refuses them.
         present, can_guard = (), bool(omitted)
     amendment = parse_amendment(kind, fields if present else {**first_terms, **fields}, names, salt, present, now_ms)
+    confirm_dropped_items(amendment, present, names, now_ms)
     return with_guard(amendment, present) if can_guard else amendment
+
+
+def confirm_dropped_items(amendment: Any, present: TermVersions, names: Names, now_ms: int) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if a list omits present items: its author may have meant to add one."""
+    for term, identity, keys in find_dropped_items(amendment, present, now_ms):
+        shown = ", ".join(str(format_value(identity, key, names)) for key in keys[:_MAX_SHOWN_ITEMS])
+        more = f" and {len(keys) - _MAX_SHOWN_ITEMS} more" if keys[_MAX_SHOWN_ITEMS:] else ""
+        confirm_risk(
+            f"the new {term} would drop {shown}{more}", "A list replaces the present one, so give all its items"
+        )
+
+
+def find_dropped_items(amendment: Any, present: TermVersions, now_ms: int) -> list[tuple[str, Field, list[Any]]]:
+    """Return each of ``Amends.lists`` that loses items, with the field that identifies an item, and its lost values.
+
+    An empty list is an explicit removal. A date that is past in every time zone protects nobody.
+    """
+    found = []
+    for at, term in enumerate(term_fields(type(amendment)) if amendment.amends.lists else ()):
+        if not (isinstance(term, ListOf) and term.name in amendment.amends.lists and getattr(amendment, term.name)):
+            continue
+        before = set()
+        for version in present:
+            values = decode(version[at], limit_bytes=len(version[at]), what=term.name)
+            before |= _item_keys(term, term.read(Fields((values,), what=term.name, count=1)))
+        lost = sorted(before - _item_keys(term, getattr(amendment, term.name)))
+        identity = term.item.form[0] if isinstance(term.item, Record) else term.item
+        if isinstance(identity, Day):
+            lost = [day for day in lost if day >= now_ms // DAY_MS - 1]
+        if lost:
+            found.append((term.name, identity, lost))
+    return found
+
+
+def _item_keys(term: ListOf, items: Iterable[Any]) -> set[Any]:
+    """Return what identifies each item: a record's first field, such as its asset or its date."""
+    return {getattr(item, term.item.form[0].name) for item in items} if isinstance(term.item, Record) else set(items)
 
 
 def require_separate_records(transactions: Iterable[Sequence[Operation]], noun: str) -> None:

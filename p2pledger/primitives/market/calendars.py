@@ -101,16 +101,21 @@ _CALENDARS_ARTICLE: Final = ArticleTerms(
 
 @dataclass(frozen=True, slots=True)
 class SetCalendar(Operation):
-    """Creates or replaces a calendar. Locked instructions keep their dates and times."""
+    """Creates or amends a calendar. Locked instructions keep their dates and times."""
 
     code: ClassVar[int] = 60
     rules_version: ClassVar[int] = 1
     article = _CALENDARS_ARTICLE
-    command = Command("market calendar set", "Create or replace a calendar.")
-    amends = Amends(key=("name",), own=("by",), depends=(("offset_changes", "utc_offset"),))
+    command = Command("market calendar set", "Create a calendar, or change its terms.")
+    amends = Amends(
+        key=("name",),
+        own=("by",),
+        depends=(("offset_changes", "utc_offset"),),
+        lists=("holidays", "working_days", "half_days", "cash_tolerances"),
+    )
 
     by: Account
-    """An operator, a depository or a venue. Only its creator can replace a calendar."""
+    """An operator, a depository or a venue. Only its creator can amend a calendar."""
     name: _CalendarName
     """The calendar's name, which also names its market."""
     utc_offset: UtcOffset

@@ -375,7 +375,7 @@ class LinkLedger(Change):
     code = 22
     asks = (Question.MEMBERS, Question.GOVERNANCE)
     rules_version = 5
-    amends = Amends(key=("ledger",), own=("validators", "epoch", "next_epoch_too"))
+    amends = Amends(key=("ledger",), own=("validators", "epoch", "next_epoch_too"), lists=("caps",))
     name: Annotated[str, within(1, 32)]
     ledger: Digest
     epoch_blocks: Annotated[int, within(1, 2**62)]

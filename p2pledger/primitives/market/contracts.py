@@ -197,7 +197,10 @@ class AgreeMargin(Operation):
     article = _CONTRACTS_ARTICLE
     command = Command("contract agree-margin", "Agree on daily valuation and margining.", after="release-collateral")
     amends = Amends(
-        key=("contract",), own=("text_hash",), depends=(("threshold", "money"), ("minimum_transfer", "money"))
+        key=("contract",),
+        own=("text_hash",),
+        depends=(("threshold", "money"), ("minimum_transfer", "money")),
+        lists=("eligible",),
     )
 
     contract: Reference

@@ -185,7 +185,7 @@ class SetHolderRules(Operation):
     rules_version: ClassVar[int] = 1
     article = OWN_REGISTER_ARTICLE
     command = Command("asset set-holder-rules", "Restrict who may hold an asset, and how much.")
-    amends = Amends(key=("asset",), own=("by",))
+    amends = Amends(key=("asset",), own=("by",), lists=("required", "refused"))
 
     by: Account
     """The depository of the asset's register."""

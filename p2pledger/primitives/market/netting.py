@@ -49,7 +49,7 @@ class SetNetting(Operation):
     rules_version: ClassVar[int] = 4
     article = _NETTING_ARTICLE
     command = Command("netting set", "Set a market's settlement mode and cycles.")
-    amends = Amends(key=("market",), own=("by",))
+    amends = Amends(key=("market",), own=("by",), lists=("eligible",))
 
     by: Account
     """The creator of the market's calendar."""

@@ -42,7 +42,12 @@ class RestrictTransfers(Operation):
     rules_version: ClassVar[int] = 5
     article = _SELLING_ARTICLE
     command = Command("company restrictions set", "Restrict a share, or amend its terms.")
-    amends = Amends(key=("asset",), own=("by", "approvers"), depends=(("floor_price", "money"),))
+    amends = Amends(
+        key=("asset",),
+        own=("by", "approvers"),
+        depends=(("floor_price", "money"),),
+        lists=("founders", "representatives"),
+    )
 
     by: Account
     """An account of the company."""

@@ -27,7 +27,7 @@ import trio
 from p2pledger.client.access.connecting import connect
 from p2pledger.client.access.consortium import has_genesis
 from p2pledger.client.access.remote import issuer_of, require_asset
-from p2pledger.client.api.amendments import fetch_terms
+from p2pledger.client.api.amendments import confirm_dropped_items, fetch_terms
 from p2pledger.client.api.client import CannotConnect, ConnectionLost, Outcome, RequestFailed, TimedOut
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.expiry import with_expiry
@@ -127,7 +127,8 @@ class LinkedLedgers:
 
         ``caps`` has the largest earmarked total by asset, and then admits no other assets. ``limits`` are
         ``trust_period_s``, ``max_open`` and ``max_per_party``. A renewal keeps the limits that it does not name, and
-        the caps unless it gives a new table; ``caps={}`` removes them.
+        the caps unless it gives a new table; ``caps={}`` removes them. A table that omits a capped asset raises
+        InvalidInput ``risk_not_accepted``, except within ``p2pledger.accept_risk()``.
         """
         ledger = self[on]
         names = await fetch_ledger_names(ledger)
@@ -147,6 +148,7 @@ class LinkedLedgers:
             decode_change(change.encode())
         except PeerFault as fault:
             raise InvalidInput("the ledger would refuse this link", why=str(fault), code="bad_field") from None
+        confirm_dropped_items(change, terms, names, ledger.client.signing_clock.now_ms())
         if await ledger.client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
             change = with_guard(change, terms)
         options = (Option("yes", (change.encode(),)),)

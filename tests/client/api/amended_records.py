@@ -1,5 +1,6 @@
 """A world with one record of each kind that can be amended, and a client that reads it."""
 
+from contextlib import nullcontext
 from copy import copy
 from functools import cache
 from types import SimpleNamespace
@@ -8,6 +9,7 @@ from typing import Any, NamedTuple
 import trio
 
 from p2pledger.client.api.amendments import build_amendment, fetch_terms
+from p2pledger.client.api.upgrade_risks import accept_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.overview.views import NoView, view
@@ -105,13 +107,14 @@ class Client(WorldNode):
         return answers
 
 
-def amend(world, record, *terms, reader="alice", earlier=()):
+def amend(world, record, *terms, reader="alice", earlier=(), may_drop=True):
     """Return the amendment that a client builds from the record's key, its own fields, and these of its terms."""
     kind = type(record)
     form = schema_of(kind)
     texts = format_fields(form, {field.name: getattr(record, field.name) for field in form}, NAMES)
     fields = {name: texts[name] for name in (*kind.amends.key, *kind.amends.own, *terms)}
-    return trio.run(lambda: build_amendment(Client(world, reader), kind, fields, NAMES, earlier=earlier))
+    with accept_risk() if may_drop else nullcontext():
+        return trio.run(lambda: build_amendment(Client(world, reader), kind, fields, NAMES, earlier=earlier))
 
 
 def terms_of(world, record):

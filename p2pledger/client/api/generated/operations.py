@@ -1829,7 +1829,7 @@ class Operations(Generic[_T]):
         zone: str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Creates or replaces a calendar. Locked instructions keep their dates and times."""
+        """Creates or amends a calendar. Locked instructions keep their dates and times."""
     def set_face_value(
         self, /, *,
         by: str | bytes,
