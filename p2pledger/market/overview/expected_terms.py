@@ -50,7 +50,7 @@ def _with_price(read: Reading, exercise: ExerciseOptions) -> ExerciseOptions:
         row = open_grant(read.books, exercise.asset, exercise.grant)
     except Refused:
         row = None
-    if row is None or not read.scope.may_read_any((row.terms.holder, row.company), exercise.asset):
+    if row is None or not read.scope.may_read(row.terms.holder, exercise.asset):
         raise NoView("unknown_grant", f"the share class has no open grant {exercise.grant} that you may read")
     return replace(exercise, price=row.price)
 
