@@ -25,6 +25,7 @@ from p2pledger.market.features.governance.amendments import CHANGE_TERMS, permis
 from p2pledger.market.features.links.rules import Link, link_key
 from p2pledger.market.features.recovery.rules import GuardiansChange, guardians_of
 from p2pledger.market.features.repo.rows import AgreementRow
+from p2pledger.market.features.restrictions.views import visible_founders
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of
 from p2pledger.market.features.settlement.fees import visible_legs
@@ -175,8 +176,14 @@ PRESENT_TERMS: Final[Mapping[type[Any], TermsReader]] = {
 
 
 def _reads_party(read: Reading, party: bytes) -> object:
+    """A guest gets only the name and roles of another party, unless it has stated the terms as that party's sponsor."""
     row = read.scope.books.row(Party, party)
-    return row is None or read.scope.may_read_any((party, row.sponsor)) or read.scope.may_read_row(Party.table, party)
+    return row is None or read.scope.may_read_row(Party.table, party) or read.scope.signs_for(row.sponsor)
+
+
+def _reads_restrictions(read: Reading, asset: bytes) -> object:
+    row = restriction_of(read.books, asset)
+    return row is None or visible_founders(read, row) == row.terms.founders
 
 
 def _reads_instruction(read: Reading, identifier: bytes) -> object:
@@ -228,13 +235,13 @@ _MAY_READ: Final[Mapping[type[Any], Callable[..., object]]] = {
     CorrectInstruction: _reads_instruction,
     JoinMarket: _reads_membership,
     RegisterParty: _reads_party,
+    RestrictTransfers: _reads_restrictions,
     ServiceBond: _reads_bond,
     SetShareClass: _reads_share_class,
     **dict.fromkeys((AllowPartial, AnnounceAction, OpenChannel, SetRecovery), _reads_account),
     **dict.fromkeys((AgreeRepoTerms, IssueClaim), _reads_either_account),
     **dict.fromkeys((AgreeLink, SetHolderRules, SetNetting, SetPermission, *CHANGE_TERMS), _is_member),
-    **dict.fromkeys((AuthoriseMoney, Describe, Quarantine, RestrictTransfers), _is_anybody),
-    **dict.fromkeys((SetBook, SetCalendar, SetFailRules), _is_anybody),
+    **dict.fromkeys((AuthoriseMoney, Describe, Quarantine, SetBook, SetCalendar, SetFailRules), _is_anybody),
 }
 """(read, the fields of the key): whether the reader may know a record's terms, as in the views that show them."""
 ARGUMENTS: Final = (Switch("is_change"), Number("code"), Blob("key", 1, MAX_QUERY_BYTES))

@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import accounts_of, holder_of
-from p2pledger.market.conditions.restrictions import restriction_of, takeover_of
+from p2pledger.market.conditions.restrictions import RestrictionRow, restriction_of, takeover_of
 from p2pledger.market.feature import texts_of
 from p2pledger.market.features.restrictions.drags import shares_needed
 from p2pledger.market.features.restrictions.rows import (
@@ -46,14 +46,13 @@ def restrictions(read: Reading, fields: Fields) -> Restrictions:
     if (row := restriction_of(read.books, asset)) is None:
         code = "unknown_asset" if read.books.asset(asset) is None else "not_restricted"
         raise NoView(code, f"there is no restricted share {asset_text(asset)}")
-    terms, scope = row.terms, read.scope
-    knows_all = scope.may_read(row.company, asset) or _is_holder(read, asset)
+    terms = row.terms
     return Restrictions(
         asset,
         terms.money,
         row.version,
         row.company,
-        tuple(each for each in terms.founders if knows_all or scope.may_read(each, asset)),
+        visible_founders(read, row),
         terms.representatives,
         terms.threshold,
         terms.needs_approval,
@@ -71,6 +70,13 @@ def restrictions(read: Reading, fields: Fields) -> Restrictions:
         row.delivered,
         takeover_of(read.books, row),
     )
+
+
+def visible_founders(read: Reading, row: RestrictionRow) -> tuple[bytes, ...]:
+    """Return the founders that the reader may know: all for the company and its holders, else those that it reads."""
+    asset, scope = row.terms.asset, read.scope
+    knows_all = scope.may_read(row.company, asset) or _is_holder(read, asset)
+    return tuple(each for each in row.terms.founders if knows_all or scope.may_read(each, asset))
 
 
 def sale(read: Reading, fields: Fields) -> SaleLine:
