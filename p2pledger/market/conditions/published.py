@@ -83,6 +83,12 @@ class PublishedValue(PartRow):
     """The currency of a price whose name has no money, if it was unambiguous at publication."""
     superseded: Annotated[tuple[Superseded, ...], since(7)] = ()
 
+    @property
+    def is_in_advance(self) -> bool:
+        """Whether the first value was published before its day began in UTC."""
+        first_ms = self.superseded[0].published_ms if self.superseded else self.published_ms
+        return first_ms < self.day * DAY_MS
+
 
 @dataclass(slots=True)
 class CutOff:
@@ -113,7 +119,7 @@ class PricingDays:
     """The days for which a fixing expects a value.
 
     If they are only assumed, the publisher may still have a value for a closed day. It shows that it has none by
-    publishing a later day.
+    publishing a later day. A value that it states in advance shows nothing.
     """
 
     is_open: Callable[[int], bool]
@@ -338,7 +344,9 @@ class Published(Observed):
             return closed_days
         for later_day in range(day + 1, min(day + MAX_CLOSED_DAYS, _LAST_DAY) + 1):  # A trail can prove single reads.
             row = self._books.row(PublishedValue, published_key(publisher, name, later_day))
-            if row is not None and (self.cut_off is None or self.cut_off.apply(row) is not None):
+            if row is None or row.is_in_advance:
+                continue
+            if self.cut_off is None or self.cut_off.apply(row) is not None:
                 return closed_days
         return 0
 
