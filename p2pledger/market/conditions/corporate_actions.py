@@ -469,11 +469,29 @@ def set_claim_days(books: Books, asset: bytes) -> None:
 
 
 def watch_ex_dates(books: Books, block: BlockContext, security: bytes) -> None:
-    """Have resting bids cancelled at each coming ex-date of a security (``exchange/old_bids.py``)."""
+    """Have resting bids cancelled at each coming ex-date of a security (``exchange/old_bids.py``).
+
+    A coupon has no ex-date: the end of its record date calls ``sweep_bids_after_coupon``.
+    """
     if block.has(Gate.PRICES_KEEP_THEIR_DATE) and not books.is_empty(Table.ORDER_BOOKS):
         for _, action in ex_dated_actions(books, block, security):
-            if action.ex_ms > block.time_ms:
-                schedule(books, action.ex_ms, DueKind.CANCEL_OLD_BIDS, security + action.ex_ms.to_bytes(16, "big"))
+            if action.ex_ms > block.time_ms and not _is_coupon(action.terms):
+                _schedule_bid_sweep(books, security, action.ex_ms)
+
+
+def sweep_bids_after_coupon(books: Books, block: BlockContext, action: ActionRow) -> None:
+    """Have resting bids cancelled if the record date that has just ended is a coupon's or an instalment's."""
+    terms = action.terms
+    if _is_coupon(terms) and outdates_prices(books, block, terms) and not books.is_empty(Table.ORDER_BOOKS):
+        _schedule_bid_sweep(books, terms.asset, action.ex_ms)
+
+
+def _is_coupon(terms: AnnounceAction) -> bool:
+    return terms.kind.pays_income and not terms.kind.has_ex_date
+
+
+def _schedule_bid_sweep(books: Books, security: bytes, ex_ms: int) -> None:
+    schedule(books, ex_ms, DueKind.CANCEL_OLD_BIDS, security + ex_ms.to_bytes(16, "big"))
 
 
 def note_closed(books: Books, terms: AnnounceAction, ex_ms: int = 0) -> None:

@@ -36,7 +36,6 @@ from p2pledger.market.conditions.corporate_actions import (
     RecordDay,
     open_actions_of,
     require_action,
-    watch_ex_dates,
 )
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.contracts.checks import effective_terms
@@ -299,8 +298,6 @@ def _go_on(books: Books, block: BlockContext, row: BondRow, contract: Contract) 
             action = action_for(books, block, row, calendar, event)
             if books.row(ActionRow, ActionRow.key(action.terms.id)) is None:
                 servicing.announce(books, action)
-                if block.has(Gate.COUPONS_OUTDATE_PRICES):
-                    watch_ex_dates(books, block, row.terms.asset)
             row = replace(row, announced=row.announced + 1)
     _wake(books, block, row, max(from_ms, block.time_ms))
 

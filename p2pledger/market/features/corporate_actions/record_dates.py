@@ -34,6 +34,7 @@ from p2pledger.market.conditions.corporate_actions import (
     redeeming_action,
     require_action,
     set_claim_days,
+    sweep_bids_after_coupon,
 )
 from p2pledger.market.conditions.exemptions import set_blocking_flag
 from p2pledger.market.conditions.instruments import circulating, is_mirror
@@ -180,6 +181,7 @@ def _take_effect(books: Books, block: BlockContext, identifier: bytes, row: Acti
         put_action(books, identifier, row)
         set_asset_flag(books, asset, AssetFlag.RECORDED, True)
         set_claim_days(books, asset)
+        sweep_bids_after_coupon(books, block, row)
         if block.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
             schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
     return cost
