@@ -355,3 +355,23 @@ def test_a_clerk_states_the_place_of_a_side_in_doubt(office):
             ]
             desk.ben.go("?instruction=A-2")
             assert "Place of trade VENUE-A" in desk.ben.text()
+
+
+def test_a_correction_at_the_desk_keeps_a_change_that_the_clerk_has_not_seen(closed, office):
+    ledger = closed.ledger(THEM)
+    with office(closed, [side(THEM, "B-1", 5, "50")]) as desk:
+        clerk = Clerk(desk.ann.driver, desk.ann.address).sign_in(key_file(closed, THEM))
+
+        def correct(meanwhile):
+            clerk.queue("unmatched", 1)
+            clerk.review("correct")
+            desk.web.reach(ledger.do("correct_instruction", instruction="B-1", by=THEM, **meanwhile).check().height)
+            clerk.type("dialog [name=amount]", "6")
+            clerk.click("[name=review]")
+            clerk.until("return document.querySelector('dialog [name=sign]')")
+            assert "Changes: Legs" in clerk.text("dialog")
+            return clerk.sign()
+
+        assert "they have changed" in correct({"reference": "COMMON"})
+        assert correct({"reference": "COMMON"}) == "Executed: 1"
+        assert "6" in clerk.queue("unmatched", 1)

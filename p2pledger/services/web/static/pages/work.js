@@ -8,7 +8,7 @@ import { account, accounts, instruction, link, short, text } from "../links.js";
 import { keepFresh } from "../live.js";
 import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
 import { Description, lookUp } from "../signing/description.js";
-import { encodeOperation, legsDigest, termsOf, withPlace } from "../signing/operations.js";
+import { encodeOperation, legsDigest, termsOf, withGuard, withPlace } from "../signing/operations.js";
 import { askForBookings, editTerms, nameOf, review, signatures } from "../signing/review.js";
 import { readRequest } from "../signing/sender.js";
 import { priceOf, securityName, splitLegs } from "../signing/trades.js";
@@ -19,8 +19,15 @@ import { visible } from "./transaction.js";
 
 const QUEUES = ["breaks", "affirm", "unmatched", "fails", "held", "cancellations", "approvals", "open"];
 const MAX_TRADES = 2000;
+/** The first rules version that guards amendments. */
+const GUARDED_SINCE = 10;
 
-const correction = (id, by, { reference, trade_day, settle_day, calendar, legs }) => encodeOperation("correct_instruction", { instruction: id, by, reference, trade_day, settle_day, calendar, legs });
+/** Returns the correction of a row. The guard covers the terms that the clerk has seen, and so keeps a colleague's later change. */
+function correction({ id, terms }, by, { reference, trade_day, settle_day, calendar, legs }, rulesVersion) {
+  const plain = encodeOperation("correct_instruction", { instruction: id, by, reference, trade_day, settle_day, calendar, legs });
+  return rulesVersion >= GUARDED_SINCE ? withGuard(plain, termsOf(terms)) : plain;
+}
+
 const affirmation = (options) => ({ id, terms }, by) => encodeOperation("affirm", { instruction: id, account: by, legs: legsDigest(termsOf(terms)), ...options });
 /** Action -> its operation for a trade and one of the firm's accounts. */
 const OPERATIONS = {
@@ -28,8 +35,8 @@ const OPERATIONS = {
   affirm_own: null, // Its dialog gets the operations from the node.
   affirm: affirmation({}),
   affirm_separate: affirmation({ separate: true }),
-  correct: ({ id }, by, edited) => withPlace(correction(id, by, edited), edited.place),
-  resend: ({ id, terms }, by) => correction(id, by, termsOf(terms)),
+  correct: (row, by, edited, rulesVersion) => withPlace(correction(row, by, edited, rulesVersion), edited.place),
+  resend: (row, by, _, rulesVersion) => correction(row, by, termsOf(row.terms), rulesVersion),
   hold: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: true }),
   release: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: false }),
   cancel: ({ id }, by) => encodeOperation("cancel", { instruction: id, by }),
@@ -42,9 +49,9 @@ async function stepsOf(action, rows) {
   if (action === "affirm_own") return askForBookings(rows.map((row) => ({ terms: row.terms, account: actorsOf(row, action)[0].account })));
   const edited = action === "correct" ? await editTerms(rows.map((row) => row.terms)) : [];
   if (!edited) return null;
-  const steps = [];
+  const [steps, network] = [[], await get("network")];
   for (const [place, row] of rows.entries()) {
-    for (const each of actorsOf(row, action)) steps.push({ by: each.signer, operations: [await OPERATIONS[action](row, each.account, edited[place])] });
+    for (const each of actorsOf(row, action)) steps.push({ by: each.signer, operations: [await OPERATIONS[action](row, each.account, edited[place], network.rules_version)] });
   }
   return steps;
 }

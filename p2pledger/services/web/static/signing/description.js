@@ -194,6 +194,8 @@ export class Description {
 
   #value(field, value, asset) {
     if (field.item && !value.length) return "–";
+    if (field.name === "changed_terms") return value.map((each, at) => [at > 0 && "; ", said("field", each)]);
+    if (field.name === "replaced_digest") return short(value);
     if (field.item && !field.item.fields) return value.map((each, at) => [at > 0 && "; ", this.#value(field.item, each, asset)]);
     if (field.item) return value.map((each) => h("div", {}, this.#value(field.item, each)));
     if (field.fields) return this.#record(field.fields, value);

@@ -8,6 +8,8 @@ import { sha256 } from "../proof/hashes.js";
 import { decode, encode } from "../proof/messagepack.js";
 import SCHEMAS from "../schemas.js";
 
+const CORRECTED_TERMS = ["reference", "trade_day", "settle_day", "calendar", "legs"];
+
 export const DAY_MS = 86_400_000;
 export const taggedHash = (tag, ...parts) => hexOf(sha256(join(ascii(`p2pl.${tag}`), ...parts)));
 export const randomSalt = () => hexOf(crypto.getRandomValues(new Uint8Array(16)));
@@ -51,6 +53,16 @@ export function withPlace(hex, place) {
   if (!place) return hex;
   const { name, fields } = decodeOperation(hex);
   return encodeOperation(name, { counterparty: "", ...fields, venue: "", otc: false, ...place }); // A rules version's fields go together.
+}
+
+/** Returns a correction that the ledger refuses once the instruction's terms are no longer `present`. */
+export function withGuard(hex, present) {
+  const { name, schema, fields } = decodeOperation(hex);
+  const terms = schema.fields.filter((field) => CORRECTED_TERMS.includes(field.name));
+  const encoded = (values, field) => join(encode(toValue(field, values[field.name])));
+  const changed = terms.filter((field) => hexOf(encoded(fields, field)) !== hexOf(encoded(present, field)));
+  const digest = sha256(join(ascii("p2pledger/terms/1"), encode([terms.map((field) => encoded(present, field))])));
+  return encodeOperation(name, { counterparty: "", venue: "", otc: false, ...fields, changed_terms: changed.map((field) => field.name), replaced_digest: hexOf(digest) });
 }
 
 /** Converts a decimal text to smallest units, exactly. */
