@@ -739,7 +739,7 @@ def bench_rerun(
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Repeat the benchmark of a result folder, into a new folder.
+    """Repeat the benchmark of a result folder, into a new folder. The exit codes are those of that benchmark.
 
     \b
     Example: p2pledger bench rerun p2pledger-bench/finality-1 --out again
@@ -751,6 +751,8 @@ def bench_rerun(
     before = Results.open(folder)
     results = measure_into(folder_of(before.kind, out), partial(run_again, before))
     (show_answer if results.kind == "size" else show)(results, as_json)
+    if results.kind == "tune" and results.summary["objective"] != "met":
+        raise SystemExit(1)
 
 
 @app.command("surge")

@@ -243,6 +243,11 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
 
     path = write_report(results)
     is_correct = all(row.get("correct", True) for row in results.rows)
+    if results.kind == "capacity":  # Its rows have verdicts on block sizes, and some runs have no row.
+        faults = dict.fromkeys(fault for run in results.runs() for fault in run.get("faults", ()))
+        for fault in faults:
+            say(wrap(f"a run was not correct: {fault}"))
+        is_correct = not faults
     say(wrap(f"results in {results.folder}, page {path}"))
     if as_json:
         machine = {name: getattr(results.machine, name) for name in results.machine.__dataclass_fields__}

@@ -112,6 +112,8 @@ def predict(
         emit("p2pledger.sim.predict/1", asked | asdict(report))
     else:
         print(report_text(report, rate, objective))
+    if any(row.measured_p50_ms is None for row in report.cluster_checks):
+        raise SystemExit(1)
 
 
 def report_text(report: Report, rate: int, objective_ms: int) -> str:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.cli.measurement.bench import bench_rerun
 from p2pledger.cli.measurement.bench_options import show, tell
 from p2pledger.cli.measurement.compare import bench_compare
 from p2pledger.cli.output import command
@@ -166,3 +167,24 @@ def test_a_wrong_result_and_a_regression_end_with_one(tmp_path: Path, capsys: py
     assert "correct" in told
     assert told.splitlines()[-2].endswith(" no")
     assert told.splitlines()[-1] == "fixed:10, what was wrong: VENUE-A did not answer at the end"
+
+
+def test_an_incorrect_run_fails_a_capacity_search_although_it_has_no_row(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr("p2pledger.lab.bench.report.write_report", lambda found: found.folder)
+    found = results(tmp_path / "a", run("fixed:10", [5]))
+    found.kind, found.rows = "capacity", []
+    assert tell(found, as_json=True)
+    found.add_run(run("fixed:10", [5], faults=["the state roots differ"]))
+    assert not tell(found, as_json=True)
+    assert "the state roots differ" in capsys.readouterr().err
+
+
+def test_the_rerun_of_a_tuning_fails_if_its_objective_is_missed(tmp_path, monkeypatch):
+    found = results(tmp_path / "a", run("fixed:10", [5]))
+    found.kind, found.summary = "tune", {"objective": "met"}
+    monkeypatch.setattr("p2pledger.lab.bench.report.write_report", lambda found: found.folder)
+    monkeypatch.setattr("p2pledger.lab.bench.rerun.run_again", lambda *_: found)
+    bench_rerun(found.folder, tmp_path / "b", as_json=True)
+    found.summary = {"objective": "missed"}
+    with pytest.raises(SystemExit, match="1"):
+        bench_rerun(found.folder, tmp_path / "c", as_json=True)
