@@ -6,13 +6,22 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import sync
+from p2pledger.client.access.consortium import MemberPlan, node_directory
+from p2pledger.client.api import program_calls
 from p2pledger.client.api.client import Client
+from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
 from p2pledger.client.replica.entries import EntriesPruned
 from p2pledger.client.replica.feed import Feed
 from p2pledger.cluster import status
 from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, SCRUB_FILE
+from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.primitives.chain.transactions import Pay
 from tests.cli.clerks import hire_clerks
 from tests.cluster.institutions.market import KEEPER, issue_cash, market_in
+from tests.engine.server.aged_network import grown
+from tests.market.features.applications import probe
+from tests.services.venues.files import directory_of
 
 CASH = "CNY@ICBC"
 
@@ -94,3 +103,63 @@ def test_the_backup_of_a_damaged_node_is_written_with_a_failure(tmp_path):
         (market.folder("A") / SCRUB_FILE).write_text(json.dumps(scrubbed))
         done = market.tried("A", "node", "backup", backup := tmp_path / "a.backup")
     assert (done.code, "a flipped bit" in done.talk, backup.exists()) == (1, True, True)
+
+
+@pytest.mark.slow
+def test_a_deployment_whose_files_are_refused_fails(cluster, run, monkeypatch):
+    def with_a_refused_second(prepared, _):
+        return [[prepared.operation], [Pay(prepared.operation.by, bytes(32), 1)]]
+
+    monkeypatch.setattr(program_calls.PreparedCall, "transactions", with_a_refused_second)
+    done = run("program", "deploy", "broker-2", TEMPLATE_FOLDER / "blank.vy", CASH, "--json")
+    assert (done.code, done.values["code"], "The files were refused" in done.talk) == (1, 0, True)
+
+
+@pytest.mark.slow
+def test_an_export_without_postings_and_a_held_index_fail(p2pledger, tmp_path, monkeypatch):
+    with sync.Cluster(["CSDC"], seed=7, processes=False, index=True) as cluster:
+        place, ledger = ("-d", cluster.directory), cluster.ledger()
+        height = ledger.transfer("broker-1", "broker-2", CASH, 1).check().height
+        list(ledger.events("broker-1", after=height - 1, until=height))
+        assert p2pledger("report", "export", "all", "--out", tmp_path / "whole", *place).code == 0
+        with monkeypatch.context() as patch:
+            patch.setattr(IndexReader, "has_causes", lambda *_: False)
+            done = p2pledger("report", "export", "all", "--out", tmp_path / "part", *place)
+        assert (done.code, "postings is left out" in done.talk, any((tmp_path / "part").iterdir())) == (1, True, True)
+
+        cluster.stop("CSDC")
+        prune = "node", "storage", "prune-index", "CSDC", "--keep-days", 1, *place
+        assert p2pledger(*prune).code == 0
+        hold(node_directory(cluster.directory, "CSDC"), 1)
+        done = p2pledger(*prune)
+        assert (done.code, "the nightly export" in done.talk) == (1, True)
+
+
+def hold(directory, height):
+    (folder := directory / HOLDS_FOLDER / "nightly").mkdir(parents=True)
+    place_hold(folder, "the nightly export", height)
+
+
+@pytest.mark.slow
+def test_pruning_that_an_export_holds_back_fails(p2pledger, tmp_path):
+    hold(directory := grown(tmp_path).directory, 20)
+    done = p2pledger("node", "storage", "prune", "node-1", "--keep", 15, "-d", directory)
+    assert (done.code, "19 blocks pruned" in done.data, "the nightly export" in done.talk) == (1, True, True)
+
+
+@pytest.mark.slow
+def test_an_application_is_not_installed_without_a_node(p2pledger, tmp_path):
+    with sync.Cluster(1, seed=7, processes=False, index=False, application=probe.Probe, members=["Ann"]) as cluster:
+        (directory_of(cluster, tmp_path / "client", "Ann") / "nodes").unlink()
+        install = "application", "install", f"{probe.__file__}:Probe", "-d"
+        done = p2pledger(*install, tmp_path / "client")
+        assert (done.code, "has no node" in done.talk) == (2, True)
+        assert p2pledger(*install, cluster.directory).code == 0
+
+
+@pytest.mark.slow
+def test_a_rotation_fails_while_the_old_key_reads_a_pool(p2pledger):
+    with sync.Cluster(1, seed=7, processes=False, index=False, members=[MemberPlan("CSRC", ("regulator",))]) as cluster:
+        assert p2pledger("confidential", "enable", "CND100000017@CSDC", "CSRC", "-d", cluster.directory).code == 0
+        done = p2pledger("keys", "rotate", "CSRC", "--overlap", 0, "--json", "-d", cluster.directory)
+        assert (done.code, done.values["is_complete"], "it reads new notes" in done.talk) == (1, False, True)

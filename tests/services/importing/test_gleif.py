@@ -15,6 +15,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services.importing.gleif import Entity, read_gleif
 from p2pledger.services.importing.onboarding import extract, onboard
 from p2pledger.sync import Cluster, connect
+from tests.cli.conftest import p2pledger as p2pledger
 
 
 def lei(name):
@@ -192,7 +193,7 @@ def test_onboarding_sends_only_what_a_file_changes(tmp_path):
         assert run(ONE.replace("LAPSED", "ISSUED"), LINK.replace(">ACTIVE", ">INACTIVE")) == [(name, "matched", "", 3)]
 
 
-def test_a_party_with_its_own_key_signs_before_it_gets_claims(tmp_path):
+def test_a_party_with_its_own_key_signs_before_it_gets_claims(tmp_path, p2pledger):
     def run(key):
         options = {"register": {lei("a"): key.public_key.hex()}, "accept_lapsed": True}
         [line] = trio.run(lambda: onboard([saved(tmp_path / "lei", ONE)], cluster.directory, "CCDC", **options))
@@ -201,9 +202,13 @@ def test_a_party_with_its_own_key_signs_before_it_gets_claims(tmp_path):
     key = Keypair.from_seed(bytes(32))
     with Cluster(1, seed=7, processes=False) as cluster:
         assert run(key) == run(key) == ("not signed yet", "registration lapsed", 0)
+        words = "party", "lei", "onboard", tmp_path / "lei", "--by", "CCDC", "--accept-lapsed", "-d", cluster.directory
+        words += "--register", f"{lei('a')}={key.public_key.hex()}"
+        assert [p2pledger(*words, *more).code for more in ((), ("--dry-run",))] == [1, 0]
         with connect(cluster.directory, member="CCDC", keys=[key]) as ledger:
             [draft] = ledger.drafts("CCDC")
             ledger.sign_posted(draft.id, by=draft.missing[0])
         assert run(key) == ("matched", "registration lapsed", 1)
+        assert p2pledger(*words).code == 0
         with pytest.raises(InvalidInput, match="another key"):
             run(Keypair.from_seed(bytes(range(32))))
