@@ -11,52 +11,53 @@ import inspect
 import os
 import random
 import signal
+import socket
 import subprocess
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 import typer
 
-from p2pledger import Client, InvalidInput, Ledger, P2PLedgerError, sync
+from p2pledger import Client, InvalidInput, Keypair, Ledger, P2PLedgerError, sync
 from p2pledger.cli.app import app
 from p2pledger.cli.output import command
 from p2pledger.cli.trading.market import send_operation
 from p2pledger.cli.trading.spellings import OperationCommand
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.access.remote import table_rows
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.children import module_command
+from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY, found_money
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
-from tests.cli.paying import CALLS, COMMANDS, DOLLAR, SHARE, WAYS, A, B, run_in_process
+from tests.cli.paying import CALLS, COMMANDS, DOLLAR, NOTE, SHARE, WAYS, A, B, run_in_process
 from tests.client.api.market_calls import BOND, CASH
 from tests.forking import REPOSITORY
 from tests.market.features.applications.probe import Probe
 from tests.polling import wait_until
 from tests.primitives.written_fields import written_fields
+from tests.services.relay.linked_trades import SMALL
 
 QUICK = ("tx transfer", "draft send", "trade")
 
 OWN_STAGE = {
-    "import": "services/importing/test_import.py::test_an_import_that_is_killed_three_times_enters_each_trade_once",
-    "captable import": "services/ocf/test_import.py::",
-    "message in, message retry": "services/iso20022/test_messages.py::test_a_message_enters_once",
+    "captable import": "cli/test_cap_table.py::test_a_company_from_import_to_export",
     "confidential income, confidential_income": "services/keeper/test_income.py::test_a_coupon_waits_until_its_holder",
     "fix serve": "services/fix/gateway/test_orders.py::test_an_identifier_trades_once",
-    "money rscoin": "cli/test_rscoin.py::test_the_demonstration_and_the_commands",
-    "link earmark, link finish, link refuse, link relay": "services/relay/test_linked.py::",
+    "link relay": "services/relay/test_campaigns.py::test_no_trade_is_split_by_kills_new_validators_and_a_halt",
+    "money rscoin open, money rscoin close, money rscoin resume, money rscoin receive": (
+        "services/rscoin/test_wallet.py::test_nothing_is_lost_and_nothing_is_paid_twice"
+    ),
     "cluster add": "cluster/test_adding.py::test_an_addition_that_is_interrupted_at_any_step_can_be_repeated",
-    "enter_sides": "client/api/test_side_tables.py::test_a_refused_side_leaves_the_others_and_a_repeat_doubles_nothing",
 }
-"""Ways that need other services or files, and the tests that repeat them."""
-SENT_LIKE_AN_OPERATION = """
-    tx pay, tx finality, book replace, book cancel, book phase, book halt, book resume, contract agree,
-    contract service, program wake, program grow, program sweep, confidential claw-back, company offering subscribe,
-    company offering bid, company offering withdraw, company offering reveal, company campaign report,
-    company campaign vote, company campaign leave, company ballot cast, network stake add, network stake remove,
-    network delegates vote, network delegates unvote
+"""Services and jobs of many transactions, and the tests that repeat them there."""
+SETS_A_STATE = """
+    contract service, program wake, company offering reveal, company campaign report, company campaign vote
 """
-"""Commands that build one transaction, and send it by the function that each generated command uses."""
+"""Commands that name no amount. They set terms, a vote or a step, by which the ledger pays what is due once."""
 PAYS_NOBODY = """
     demo, docs, verify, bench, node, keys, proof, report, audit, cluster, tx find, tx show, draft show, draft merge,
     draft decline, instruction show, instruction simulate, message show, message dismiss, message example, message out,
@@ -71,7 +72,9 @@ PAYS_NOBODY = """
     company offering show, company offering secret, company offering draw, company campaign show,
     company restrictions show, company sale show, company ballot show, captable isin, captable export, book cancel-all,
     network genesis, network rulebook, network definitions, network validators, network rules, network readers,
-    network capacity, network block, network fork, network restart, network proposal,
+    tx finality, book halt, program grow, company ballot cast, money rscoin balance, money rscoin mintette,
+    money rscoin show, money rscoin end, network capacity, network block, network fork, network restart,
+    network proposal,
     accept_break, cancel_trading_order, cancel_trading_orders, decline, find_outcome, lodge_tickets, read_barrier,
     reject
 """
@@ -102,16 +105,16 @@ def test_no_way_is_forgotten():
     for name, method in inspect.getmembers(Ledger, inspect.isfunction):
         if not name.startswith("_") and {"once", "timeout_s"} & inspect.signature(method).parameters.keys():
             found.add(name)
-    known = {*WAYS, *names_in(*OWN_STAGE, SENT_LIKE_AN_OPERATION, PAYS_NOBODY)}
+    known = {*WAYS, *names_in(*OWN_STAGE, SETS_A_STATE, PAYS_NOBODY)}
     assert {name for name in found if not any(f"{name} ".startswith(f"{each} ") for each in known)} == set()
     for place in OWN_STAGE.values():
-        path, _, test = place.partition("::")
-        assert f"def {test}" in (REPOSITORY / "tests" / path).read_text()
+        path, test = place.split("::test_")
+        assert f"def test_{test}" in (REPOSITORY / "tests" / path).read_text()
 
 
 @pytest.fixture(scope="module")
 def market():
-    members = [MemberPlan("VENUE-A", ("venue",)), MemberPlan("CSRC", ("regulator",))]
+    members = [MemberPlan("VENUE-A", ("venue",)), *(MemberPlan(name, ("regulator",)) for name in ("CSRC", "COURT"))]
     with sync.Cluster(["CSDC"], seed=7, processes=False, index=False, members=members) as cluster:
         ledger = cluster.ledger()
         offer = {"gives": DOLLAR, "gives_amount": 1, "takes": CASH, "takes_amount": 7, "lots": 99, "expires_ms": "9h"}
@@ -122,6 +125,9 @@ def market():
             ("set_venue", {"by": "CSDC", "asset": BOND, "venue": "VENUE-A", "on": True}),
             ("set_book", {"venue": "VENUE-A", "symbol": "B", "security": BOND, "money": CASH, "tick": 1, "lot": 1}),
             ("set_book_phase", {"book": "B", "phase": "continuous"}),
+            ("set_book", {"venue": "VENUE-A", "symbol": "C", "security": BOND, "money": CASH, "tick": 1, "lot": 1}),
+            ("define", {"asset": NOTE, "kind": "security", "decimals": 0, "issuer": "broker-4", "name": "Note"}),
+            ("issue", {"asset": NOTE, "target": "broker-4", "amount": 99}),
         ):
             ledger.do(name, **fields).check()
         yield cluster
@@ -166,20 +172,76 @@ def pools(market):
             keeper.terminate()
 
 
+@pytest.fixture(scope="module")
+def public():
+    with sync.Cluster(["CSDC"], seed=7, processes=False, index=False, profile="public", engine="dpos") as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def linked():
+    with sync.LinkedClusters(relay=False, **SMALL) as pair:
+        ledger = pair.ledgers["securities"]
+        ledger.pair = pair
+        yield SimpleNamespace(directory=pair.clusters["securities"].directory, ledger=lambda: ledger)
+
+
+@pytest.fixture(scope="module")
+def rscoin(p2pledger, tmp_path_factory):
+    with sync.Cluster(1, seed=7, processes=False, index=False, members=[CENTRAL_BANK]) as cluster, ExitStack() as stack:
+
+        def run(*words):
+            done = p2pledger("money", "rscoin", *words, "--json", "-d", cluster.directory)
+            assert done.code == 0, done.talk
+            return done.values
+
+        def start_mintette():
+            with socket.create_server(("127.0.0.1", 0)) as probe:
+                port = probe.getsockname()[1]
+            words = MONEY, tmp_path_factory.mktemp("mintette"), "--port", port, "-d", cluster.directory
+            serving = module_command("p2pledger", "money", "rscoin", "mintette", *map(str, words))
+            process = stack.enter_context(subprocess.Popen(serving, stdout=subprocess.PIPE, text=True))
+            stack.callback(process.kill)
+            return process
+
+        ledger = cluster.ledger()
+        ledger.run_trio(found_money, ledger.inner, A)
+        run("open", "PBOC", MONEY, *(each.stdout.readline().strip() for each in [start_mintette() for _ in range(4)]))
+        run("issue", A, MONEY, 100)
+        run("close", "PBOC", MONEY)
+        ledger.rscoin = run
+        yield SimpleNamespace(directory=cluster.directory, ledger=lambda: ledger)
+
+
+def read_books(ledger, name):
+    """Return all that a way may change. The fee payers' native money is left out, except where it is the payment."""
+    stage, account = WAYS[name].stage, ledger.names().accounts[A]
+    books = [ledger.holdings(who) for who in (A, B, "broker-3")]
+    books += len(ledger.approvals(A, ended=True)), len(ledger.drafts(A, ended=True))
+    books += (len(read(account).statement.lines) for read in (ledger.client.instructions, ledger.client.contracts))
+    if stage == "pools":
+        books.append(ledger.holdings(A, confidential=True))
+    if stage == "public":
+        tables = ledger.run_trio(table_rows, ledger.inner.client, (Table.STAKES, Table.NATIVE))[1]
+        books += tables[Table.STAKES], tables[Table.NATIVE][ledger.names().accounts[B]]
+    if stage == "rscoin" and name != "money rscoin collect":  # Its repeat drops the claim that was paid.
+        books.append(ledger.rscoin("balance", A, MONEY))
+    if name == "link refuse":
+        books.append(ledger.run_trio(table_rows, ledger.inner.client, (Table.LEDGER_LINKS,))[1])
+    return books
+
+
 @pytest.mark.parametrize("name", [x if x in QUICK else pytest.param(x, marks=pytest.mark.slow) for x in WAYS])
 def test_a_repeat_pays_nothing(name, request, tmp_path):
     way = WAYS[name]
     cluster = request.getfixturevalue(way.stage)
     ledger = cluster.ledger()
-
-    def books():
-        held = [ledger.holdings(who) for who in (A, B, "broker-3")]
-        notes = ledger.holdings(A, confidential=True) if way.stage == "pools" else None
-        return held, notes, len(ledger.approvals(A, ended=True)), len(ledger.drafts(A, ended=True))
+    ledger.directory = cluster.directory
+    books = partial(read_books, ledger, name)
 
     def begin(*, has_key):
         subject = way.prepare(ledger, tmp_path) if way.prepare else ""
-        key = os.urandom(4).hex() if name in CALLS or (has_key and not way.prepare) else ""
+        key = os.urandom(4).hex() if name in CALLS or (has_key and (way.needs_key or not way.prepare)) else ""
         return books(), lambda **how: run_in_process(name, cluster.directory, subject, key, **how)
 
     # From a second process, and there twice at once.
@@ -187,14 +249,28 @@ def test_a_repeat_pays_nothing(name, request, tmp_path):
     assert run() == 0
     paid = books()
     assert paid != before
-    assert (run(times=2), books()) == (0, paid)
+    assert (run(times=2), books()) == (way.repeat_codes[0], paid)
 
     # After an interruption, for which a command needs no key.
     before, run = begin(has_key=False)
     assert run(is_killed=True) == -signal.SIGKILL
     paid = wait_until(books, lambda now: now != before)
-    assert (run(), books()) == (0, paid)
+    assert (run(), books()) == (way.repeat_codes[1], paid)
     assert name not in COMMANDS or not list(cluster.directory.glob("unfinished/*"))
+
+
+UNBUILT_COMMANDS = """
+    call_program correct_instruction grow_program publish_program_file reveal_secret sweep_program wake_program
+"""
+"""Operations whose commands read a record that the sample values do not name, and so send nothing here."""
+UNBUILT_CALLS = f"""{UNBUILT_COMMANDS}
+    activate_rules agree_link agree_margin allocate attest attest_latency cancel_options cancel_task
+    change_repo_rate checkpoint_link close_cycle declare_default deliver_repo_part end_contract exercise_options
+    fund_action join_market leave_market novate_repo open_sub_account pair_off_repos record_leaver relay_validators
+    relay_votes report report_fork reprice_repo roll_repo set_validators stamp_draft substitute_repo withdraw_action
+    withdraw_vote
+"""
+"""The same for the library, which also reads the record to find the signers."""
 
 
 class Lost(P2PLedgerError):
@@ -226,10 +302,12 @@ def test_every_operation_is_repeated_as_the_same_payment(market, monkeypatch):
         return [(each.key, each.request, each.is_strict) for each in keys]
 
     ledgers = market.ledger(), market.ledger()
+    existing = {"policy": f"1 of {Keypair.from_seed(bytes(32)).checked_public_key}", "book": "B", "otc": False}
     monkeypatch.setattr(Client, "submit", submit)
     for name, kind in OPERATIONS_BY_NAME.items():
         fields = written_fields(kind, random.Random(kind.code), [A], [BOND])
         fields.pop("salt", None)
+        fields |= {field: value for field, value in existing.items() if field in fields}
         if found := attempts(*[partial(send, name=name, fields=fields, directory=market.directory)] * 2):
             assert found == found[:1] * 2, name
             built["command"].add(name)
@@ -238,5 +316,5 @@ def test_every_operation_is_repeated_as_the_same_payment(market, monkeypatch):
             built["call"].add(name)
         for record in market.directory.glob("unfinished/*"):
             record.unlink()
-    assert len(built["command"]) > 0.9 * len(OPERATIONS_BY_NAME), "the others name records that do not exist"
-    assert len(built["call"]) > 0.7 * len(OPERATIONS_BY_NAME)
+    assert OPERATIONS_BY_NAME.keys() - built["command"] == set(UNBUILT_COMMANDS.split())
+    assert OPERATIONS_BY_NAME.keys() - built["call"] == set(UNBUILT_CALLS.split())
