@@ -158,6 +158,7 @@ async def fetch_all_terms(
 
 def _terms_in(answer: ViewAnswer, kind: type[Any]) -> TermVersions:
     versions = unpack(AmendedTerms, answer.statement).versions
-    if any(len(version) != len(term_fields(kind)) for version in versions):
+    count = len(term_fields(kind))
+    if any(len(version) not in (count, count + 1) for version in versions):  # An inactive record adds its status.
         raise PeerFault("the node returned the terms of another kind of record", code="malformed")
     return versions

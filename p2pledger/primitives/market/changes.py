@@ -211,7 +211,7 @@ class DropReader(Change):
 class SeatValidator(Change):
     code = 8
     asks = (Question.VALIDATORS,)
-    amends = Amends(key=("name",), own=("key",))
+    amends = Amends(key=("name",))
     name: _Name
     key: PublicKey
     weight: Annotated[int, within(1, 2**32 - 1)] = 1

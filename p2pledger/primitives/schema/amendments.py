@@ -13,13 +13,16 @@ force.
 
 A record usually has one *version* of its terms. It has two if a term has no single value to keep, such as guardians
 with a pending change. The author must name the terms in which the versions differ.
+
+If an amendment would also put a stopped record back in force, the version ends with that status (``Inactive``). So the
+digest covers it, and a late amendment does not reopen a link that was closed meanwhile.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from hashlib import sha256
-from typing import Annotated, Any, Final, TypeAlias, TypeVar, cast
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar, cast
 
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
@@ -43,6 +46,13 @@ ReplacedDigest: TypeAlias = Annotated[bytes, fields.Digest("digest"), OPTIONAL, 
 
 TermVersions: TypeAlias = tuple[tuple[bytes, ...], ...]
 """The versions of a record's terms, each with the encoded value of every term. It is empty without a record."""
+
+
+class Inactive(NamedTuple):
+    """The terms of a record that is out of force until it is amended, and the number of its status."""
+
+    terms: object
+    status: int
 
 
 @cache_per_class
@@ -73,9 +83,15 @@ def key_of(amendment: Any) -> tuple[Any, ...]:
 
 
 def encode_terms(kind: type[Any], versions: Iterable[object]) -> TermVersions:
-    """Encode versions of a record. Each is a row or an amendment, with an attribute for every term."""
+    """Encode versions of a record. Each is a row or an amendment, with an attribute for every term, or Inactive."""
     terms = term_fields(kind)
-    return tuple([tuple([encode(term.encode(getattr(each, term.name))) for term in terms]) for each in versions])
+    return tuple([_encode_version(terms, each) for each in versions])
+
+
+def _encode_version(terms: SchemaFields, version: object) -> tuple[bytes, ...]:
+    if isinstance(version, Inactive):
+        return (*_encode_version(terms, version.terms), encode(version.status))
+    return tuple([encode(term.encode(getattr(version, term.name))) for term in terms])
 
 
 def changed_terms(amendment: Any, present: TermVersions) -> tuple[str, ...]:

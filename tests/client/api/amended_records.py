@@ -339,7 +339,7 @@ CASES = (
         ((SetVenue(CSDC, SHARE, SSE, True), "csdc"),),
     ),
     Case(changes.SetPermission("no bonds", *PERMISSION), "", OTHER_PERMISSION),
-    Case(changes.SeatValidator("sse", key("node sse").public_key, 2), "", {"weight": 1}),
+    Case(changes.SeatValidator("sse", key("node sse").public_key, 2), "", {"key": key("new").public_key, "weight": 1}),
     Case(
         changes.SetVotingRule(
             changes.Question.PARAMETERS, changes.Method.SEAT, 55, 40, 600, 90, changes.Default.ACCEPT

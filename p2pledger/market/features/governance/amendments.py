@@ -7,11 +7,12 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.amendments import TermsReader, if_present
-from p2pledger.market.conditions.cross_ledger import LedgerLink
+from p2pledger.market.conditions.cross_ledger import LedgerLink, LinkStatus
 from p2pledger.market.conditions.permissions import Permission, permission_key
 from p2pledger.market.features.governance.rows import voting_rule
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.changes import Change, LinkLedger, SeatValidator, SetPermission, SetVotingRule
+from p2pledger.primitives.schema.amendments import Inactive
 
 
 def permission_terms(books: Books, name: str) -> Sequence[object]:
@@ -26,7 +27,8 @@ def _link_terms(books: Books, ledger: bytes) -> Sequence[object]:
     if (row := books.row(LedgerLink, LedgerLink.key(ledger))) is None:
         return ()
     limits = row.trust_period_ms // 1_000, row.max_open, row.max_per_party, row.caps
-    return (LinkLedger(row.name, ledger, row.epoch_blocks, (), 0, *limits, row.restarts),)
+    terms = LinkLedger(row.name, ledger, row.epoch_blocks, (), 0, *limits, row.restarts)
+    return (terms if row.status is LinkStatus.OPEN else Inactive(terms, int(row.status)),)
 
 
 CHANGE_TERMS: Final[Mapping[type[Change], TermsReader]] = {

@@ -208,7 +208,7 @@ def enact(books: Books, block: BlockContext, row: ProposalRow) -> None:
         elif unasked := questions.difference(rule.question for rule in row.rules):
             raise Refused(Reason.BAD_PROPOSAL, f"it has become a question of {min(unasked).name.lower()}")
         _require_same_holders(books, changes, row.line.made_height)
-        changes = [with_present_key(books, block, change) for change in changes]
+        changes = [with_present_key(books, block, change, row.line.made_height) for change in changes]
         effective = make_changes(books, block, changes, searched_to=row.searched_to)
     except SearchUnfinished as unfinished:
         books.roll_back_to(mark)

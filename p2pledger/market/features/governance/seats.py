@@ -19,10 +19,13 @@ from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import VoterLine
+from p2pledger.primitives.schema.amendments import encode_terms, is_guarded, with_guard
 
 __all__ = ["Seats", "voter_of", "voters_of"]
 
 _MOST_SEATS: Final = 1_024
+_MAX_REPLACEMENTS: Final = 256
+"""The most replacements of a key that a guard outlasts: one a day, for more than the longest vote and time lock."""
 _FEWEST_TOLERANT: Final = 4
 """The fewest validators that tolerate one faulty validator.
 
@@ -48,13 +51,46 @@ def voters_of(books: Books, block: BlockContext) -> tuple[VoterLine, ...]:
     return tuple(sorted(voters.values(), key=lambda voter: (voter.name, voter.account)))
 
 
-def with_present_key(books: Books, block: BlockContext, change: Change) -> Change:
-    """Update a proposed seat whose member has replaced its key since the proposal. Return other changes as they are."""
-    if isinstance(change, SeatValidator) and replacement_of(books, change.key):
-        for seat in books.validators_in_force(block.spec.epoch_of(block.height) + EPOCHS_AHEAD).members:
-            if seat.name == change.name:
-                return SeatValidator(change.name, seat.key, change.weight)
-    return change
+def with_present_key(books: Books, block: BlockContext, change: Change, made_height: int) -> Change:
+    """Update a proposed seat whose member has replaced its key since the proposal. Return other changes as they are.
+
+    A member's own replacements are no change of terms, or it could defeat any vote on its seat. So a guard that fits
+    the seat as it would be without them has passed, and is removed. Any other stays, for the enactment to check.
+    """
+    if not isinstance(change, SeatValidator):
+        return change
+    if (seat := _seat_named(books, block.spec.epoch_of(block.height) + EPOCHS_AHEAD, change.name)) is None:
+        return change
+    if is_guarded(change) and not _fits_former_key(books, change, seat, block.spec.epoch_of(made_height)):
+        return change
+    return SeatValidator(change.name, seat.key if replacement_of(books, change.key) else change.key, change.weight)
+
+
+def _seat_named(books: Books, epoch: int, name: str) -> Validator | None:
+    return next((seat for seat in books.validators_in_force(epoch).members if seat.name == name), None)
+
+
+def _fits_former_key(books: Books, change: SeatValidator, seat: Validator, made_epoch: int) -> bool:
+    """Return whether a guard fits a seat with its key at the proposal, from which only replacements lead to today's.
+
+    That key is in the newest set of the proposal's epoch. If it was replaced in that epoch, it is in the serving set.
+    """
+    for epoch in made_epoch + EPOCHS_AHEAD, made_epoch:
+        former = _seat_named(books, epoch, seat.name)
+        if former is not None and _is_succeeded_by(books, former.key, seat.key):
+            terms = encode_terms(SeatValidator, [Validator(former.key, seat.weight, seat.name)])
+            if with_guard(change, terms) == change:
+                return True
+    return False
+
+
+def _is_succeeded_by(books: Books, key: bytes, successor: bytes) -> bool:
+    for _ in range(_MAX_REPLACEMENTS):
+        if (row := replacement_of(books, key)) is None:
+            return False
+        if (key := row.successor) == successor:
+            return True
+    return False
 
 
 class Seats:

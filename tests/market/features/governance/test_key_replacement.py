@@ -13,6 +13,7 @@ from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
+from tests.client.api.amended_records import amend
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.governance.council import VOTERS, accept, council, enact, proposal, propose, status
 from tests.market.market_world import DAY_MS, account
@@ -134,6 +135,37 @@ def test_a_replacement_defeats_no_pending_vote(change, seat):
     accept(world, made)
     world.block()
     assert (status(world, made), seats(world).get("icbc")) == ("enacted", seat)
+
+
+def replace_twice(world):
+    world.do(replacing(world), "icbc")
+    pass_epochs(world, 2)
+    world.do(replacing(world, old="new icbc", new="third icbc"), "icbc", at_ms=world.now_ms + DAY_MS)
+
+
+@pytest.mark.parametrize(
+    ("term", "seat"), [("weight", (key("third icbc").public_key, 3)), ("key", (key("voted").public_key, 1))]
+)
+@pytest.mark.parametrize("idle_epochs", [0, 1])
+def test_replacements_defeat_no_guarded_vote(term, seat, idle_epochs):
+    world = council()
+    made = propose(world, amend(world, to.SeatValidator("icbc", key("voted").public_key, 3), term))
+    pass_epochs(world, idle_epochs)
+    replace_twice(world)
+    accept(world, made)
+    world.block()
+    assert (status(world, made), seats(world)["icbc"]) == ("enacted", seat)
+
+
+@pytest.mark.parametrize(("term", "seat"), [("weight", (NEW, 2)), ("key", (key("voted").public_key, 1))])
+def test_a_replacement_does_not_let_a_late_vote_undo_another(term, seat):
+    world = council()
+    late = propose(world, amend(world, to.SeatValidator("icbc", OLD, 3), "weight"))
+    world.do(replacing(world), "icbc")
+    enact(world, amend(world, to.SeatValidator("icbc", key("voted").public_key, 2), term))
+    accept(world, late)
+    world.block()
+    assert (status(world, late), seats(world)["icbc"]) == ("failed", seat)
 
 
 @pytest.mark.parametrize(
