@@ -173,7 +173,7 @@ class WorldMarket(Market):
         path.write_text(self.blotter(booking))
         with Staging() as staging:
             stage(staging, [path], format, ignore_progress)
-            options = Options(format.references, False, False, True)
+            options = Options(format.references)
             await Trades(self._importers[booking.id.firm], staging, ignore_progress, options, format).check()
             assert not list(staging.problems()), list(staging.problems())
             (row,) = staging.rows("trades", State.NEW)
