@@ -54,3 +54,16 @@ def test_no_hash_lock_opens_for_a_beneficiary_that_may_not_hold_the_asset(p2pled
     with pytest.raises(P2PLedgerError) as raised:
         ledger.market.open_escrow(**lock, expires_ms="1d").check()
     assert (raised.value.code, ledger.holdings("broker-1")[BOND]) == ("ineligible", before)
+
+
+def test_a_repeated_dividend_is_refused_and_a_special_one_is_confirmed(p2pledger, cluster):
+    line = "asset action announce --by CCDC --kind dividend --asset CND100000017@CSDC --per 1 --money CNY@ICBC"
+
+    def announce(*more):
+        dates = "--record-date", "2026-04-14", "--payment-date", "2026-04-15"
+        return p2pledger(*line.split(), *dates, *more, "-d", cluster.directory)
+
+    assert announce("--amount", 2).code == 0
+    assert "was announced before" in announce("--amount", 2).talk
+    assert announce("--amount", 3).code == 2
+    assert announce("--amount", 3, "--accept-risk").code == 0

@@ -84,7 +84,7 @@ def test_a_bonus_issue_is_announced_with_its_ex_date(p2pledger: Command, tmp_pat
     with sync.Cluster(1, seed=7, directory=tmp_path, index=True) as cluster:
         market, day = cluster.ledger("CSDC").market, datetime.now(UTC).date() + timedelta(3)
         market.define(asset=OLD, kind="security", decimals=0, issuer="broker-8", name="Share").check()
-        line = f"asset action reorganise --by broker-8 --kind stock_dividend --asset {OLD} --outturns {OLD},1,10"
+        line = f"asset action reorganise --by broker-8 --kind stock_dividend --asset {OLD} --outturns {OLD},1,10,0"
         announced = p2pledger(*f"{line} --record-day {day} --ex-day {day}".split(), "--directory", tmp_path)
         assert announced.code == 0, announced
         assert f"ex-date {day}" in p2pledger("asset", "action", "list", OLD, "--json", "--directory", tmp_path).data

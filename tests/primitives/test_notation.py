@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+from dataclasses import replace
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from typing import Any
 
@@ -12,6 +13,7 @@ import pytest
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.actions import AnnounceAction
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import HalfDay, OffsetChange
 from p2pledger.primitives.market.instructions import Instruct
@@ -37,6 +39,8 @@ def test_every_operation_is_written_and_read_back(kind: type[f.Operation]) -> No
     for seed in range(20):
         rng = random.Random(f"{kind.code} {seed}")
         operation = form_values.operation(kind, rng)
+        if isinstance(operation, AnnounceAction):  # A rate without a day count is refused.
+            operation = replace(operation, year_days=operation.year_days or 1)
         plain = t.format_operation_fields(operation, NAMES)
         assert list(plain) == [field.name for field in kind.form]
         assert t.parse_operation(f.operation_name(kind), plain, NAMES) == operation

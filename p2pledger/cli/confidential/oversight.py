@@ -258,7 +258,7 @@ def claw_back(
     owner: _Owner,
     target: Annotated[str, typer.Argument(metavar="TO", help="The account that receives the units.")],
     approver: _Approver,
-    amount: Annotated[str, typer.Option("--amount", help="The amount to take; by default all.")] = "",
+    amount: Annotated[str, typer.Option("--amount", help="The amount to take, or 'all'.")],
     as_keeper: Annotated[
         bool, typer.Option("--as-keeper", help="Prove the amounts with the keeper's key, for a new regulator.")
     ] = False,
@@ -281,7 +281,7 @@ def claw_back(
     second, receiver = map(remote.consortium.account, (approver, target))
     pool = _pool(remote, asset, sending.node)
     entries = _owned(remote, pool, owner, sending.node, pool.keeper if as_keeper else b"")
-    units = parse_amount(amount, pool.decimals, asset) if amount else sum(entry.amount for entry in entries)
+    units = sum(entry.amount for entry in entries) if amount == "all" else parse_amount(amount, pool.decimals, asset)
     orders = build_seizure_orders(pool.asset, entries, units, (pool.regulator, second), receiver, _hash(document))
     sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)
 

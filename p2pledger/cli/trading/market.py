@@ -138,6 +138,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     A calendar may name its time zone, whose offsets from UTC are then looked up here. ``whole_units`` is passed to
     ``Names``; it is off for the former spellings of commands.
     """
+    from p2pledger.client.api.confirmed_terms import ANNOUNCING, PRICING
     from p2pledger.client.api.market import EXTRA_FIELDS
     from p2pledger.client.api.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import note_on_omitted_terms, placeholder
@@ -155,6 +156,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     lists = {item.name: item for item in form if isinstance(item, ListOf)}
     has_on = any(item.name == "on" for item in kind.form)
     has_policy = any(isinstance(item, SigningPolicy) for item in kind.form)
+    has_risk = has_policy or kind.__name__ in ANNOUNCING | PRICING
 
     def run(
         sign: list[str] | None = None,
@@ -209,7 +211,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             for extra, asked in (("write_text", WriteTextOption), ("document", DocumentOption))
         ]
     for extra, switch, applies in (
-        ("accept_risk", AcceptRiskOption, has_policy),
+        ("accept_risk", AcceptRiskOption, has_risk),
         ("publish_names", PublishNamesOption, operation == "set_policy"),
     ):
         if applies:
@@ -343,6 +345,7 @@ def send_operation(
     from p2pledger.client.access.directory import ClusterState
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.amendments import build_amendment
+    from p2pledger.client.api.confirmed_terms import with_confirmed_terms
     from p2pledger.client.api.expected_terms import with_expected_terms
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.hash_locks import require_deliverable
@@ -377,6 +380,7 @@ def send_operation(
         operation = await SideDefaults().apply(client, operation, texts)
         if amend:
             operation = await amend(client, operation)
+        [operation] = await with_confirmed_terms(client, [operation], [texts])
         [operation] = await with_expected_terms(client, [operation], is_draft=for_approval or draft is not None)
         await warn_of_rivals(client, [operation], warn)
         return operation, names

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from p2pledger.client.api.amendments import fetch_all_terms
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.confirmed_terms import ANNOUNCING, PRICING
 from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
@@ -110,7 +111,7 @@ class _GroupNames(Names):
 
 def is_eligible(call: PlainCall) -> bool:
     """Return whether the fast path may be able to prepare a call. Raises InvalidInput ``unknown_operation``."""
-    if len(call) == 1 and _is_amendment(call[0][0]):
+    if len(call) == 1 and _is_plain_amendment(call[0][0]):
         plan, fields = lookup_plan(call[0][0]), call[0][1]
         is_abbreviated = account_prefixes([fields.get(field) for field in plan.account_fields])
         return plan.is_self_contained and not is_abbreviated and "replaced_digest" not in fields
@@ -126,14 +127,16 @@ def _check_new_keys(calls: Sequence[PreparedCall]) -> None:
 
 
 @lru_cache(1_024)
-def _is_amendment(name: str) -> bool:
-    return operation_kind(name).amends is not None
+def _is_plain_amendment(name: str) -> bool:
+    """An announcement needs the general path, which compares it with the ledger's records."""
+    kind = operation_kind(name)
+    return kind.amends is not None and kind.__name__ not in ANNOUNCING
 
 
 @lru_cache(1_024)
 def _is_eligible(name: str) -> bool:
     plan, kind = lookup_plan(name), operation_kind(name)
-    if kind.amends or kind.__name__ in (*UPGRADE_OPERATIONS, OPEN_ESCROW):
+    if kind.amends or kind.__name__ in (*UPGRADE_OPERATIONS, *ANNOUNCING, OPEN_ESCROW):
         return False
     return plan.is_self_contained or name == _ORDER
 
@@ -169,6 +172,7 @@ class FastPath:
                 await self._complete_sides(calls, prepared, lookups.sides)
                 built = [call for call in prepared if call]
                 _check_new_keys(built)
+                await self._check_prices(built)
                 await self._add_expected_terms(built)
                 await self._find_signers(built)
                 await self._find_keys(built, lookups)
@@ -229,7 +233,7 @@ class FastPath:
     async def _read_terms(self, calls: Sequence[PlainCall], names: Names) -> dict[int, _PresentTerms | None]:
         """Return the present terms for each call that is an amendment; None if it needs the general path."""
         found: dict[int, _PresentTerms | None] = {
-            at: None for at, call in enumerate(calls) if _is_amendment(call[0][0])
+            at: None for at, call in enumerate(calls) if _is_plain_amendment(call[0][0])
         }
         records = {}
         for at in found:
@@ -262,6 +266,14 @@ class FastPath:
                         built.operations[at] = await defaults.apply(self._client, built.operations[at], fields)
             except InvalidInput:  # The general path raises it again, for this caller alone.
                 prepared[number] = None
+
+    async def _check_prices(self, calls: list[PreparedCall]) -> None:
+        """Decline the group if a price is in doubt. The general path knows whose it is, and who accepts the risk."""
+        if priced := [each for call in calls for each in call.operations if type(each).__name__ in PRICING]:
+            from p2pledger.client.api.unit_prices import find_percent_prices
+
+            if risks := await find_percent_prices(self._client, priced):
+                raise InvalidInput(risks[0], code="risk_not_accepted")
 
     async def _add_expected_terms(self, calls: list[PreparedCall]) -> None:
         if lacking := [call for call in calls if any(operation.expects for operation in call.operations)]:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from p2pledger.client.api.amendments import build_amendment
 from p2pledger.client.api.client import Client, Outcome
+from p2pledger.client.api.confirmed_terms import with_confirmed_terms
 from p2pledger.client.api.customers import fetch_units_at_brokers
 from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.expected_terms import with_expected_terms
@@ -451,6 +452,7 @@ class LedgerBase:
                 await require_places_in_force(self.client, made[-1])
             else:
                 made.append(await self._build_operation(name, fields, names))
+        made = await with_confirmed_terms(self.client, made, [fields for _, fields in plain])
         return await with_expected_terms(self.client, made, is_draft=is_draft)
 
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:

@@ -27,6 +27,7 @@ from p2pledger.client.access.remote import decimals_of
 from p2pledger.client.api.amendments import build_amendment
 from p2pledger.client.api.book_names import with_trading_fields
 from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.confirmed_terms import with_confirmed_terms
 from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.subscribing import convert_quantities
 from p2pledger.client.api.zones import OPERATION_WITH_ZONE, with_offsets
@@ -291,6 +292,7 @@ class _Player:
                 operations.append(await build_amendment(client, kind, given, names, salt, earlier=operations))
             else:
                 operations.append(parse_operation(call.operation, given, names, salt))
+        operations = await with_confirmed_terms(client, operations, [call.fields for call in act.calls])
         operations = await with_expected_terms(client, operations, is_draft=False)
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)

@@ -80,7 +80,7 @@ class AnnounceAction(Operation):
     command = Command("asset action announce", "Announce or correct a corporate action.", after="list")
     winds_down = True
     retires_as = "action"
-    amends = Amends(key=("by", "salt"), depends=(("amount", "money"),))
+    amends = Amends(key=("by", "salt"), depends=(("amount", "money"), ("ex_day", "record_day")))
 
     by: Account
     """The issuer's account that funds the action."""
@@ -104,11 +104,11 @@ class AnnounceAction(Operation):
     rounding: Rounding = Rounding.DOWN
     """How payments are rounded to the money's smallest unit."""
     rate: Rate = NO_RATE
-    """The annual interest rate. It applies only with ``year_days``."""
+    """The annual interest rate. It needs ``days`` and ``year_days``."""
     days: Annotated[int, within(0, 100_000)] = 0
     """The numerator of the day count fraction: the days of the interest period."""
     year_days: Annotated[int, within(0, 100_000)] = 0
-    """The denominator of the day count fraction. 0 pays ``amount`` as given, and ignores the rate."""
+    """The denominator of the day count fraction. Required with a rate. 0 pays ``amount`` as given."""
     ex_day: Day = 0
     """The ex-date of a dividend: buyers from this day on do not get it. 0 is the day after the record date."""
     changed_terms: ChangedTerms = ()

@@ -160,7 +160,7 @@ class SetOptionPool(Operation):
 class GrantOptions(Operation):
     """Grants options on new shares of a class. Signed by the issuer.
 
-    They vest over ``months``, or by ``conditions``, or at once if neither is given.
+    They vest over ``months``, or by ``conditions``, or at once if ``months`` is 0.
     """
 
     code: ClassVar[int] = 202
@@ -177,7 +177,7 @@ class GrantOptions(Operation):
     quantity: Amount
     """The number of shares."""
     price: Price = 0
-    """The exercise price of one share."""
+    """The exercise price of one share. Required for options; 0 makes the shares free."""
     money: Annotated[AssetName, OPTIONAL] = b""
     """The money of the exercise price."""
     pool: Annotated[str, within(0, 100)] = ""
@@ -189,7 +189,7 @@ class GrantOptions(Operation):
     start_day: Annotated[Day, zero_is("none")] = 0
     """The vesting start. Without it `months` count from today, and `conditions` wait until it is recorded."""
     months: Annotated[int, within(0, 1_200)] = 0
-    """The number of months over which the options vest in equal instalments."""
+    """The number of months over which the options vest in equal instalments, or 0. Required without conditions."""
     cliff_months: Annotated[int, within(0, 1_200)] = 0
     """The length of the cliff in months. No instalment vests before its end."""
     every_months: Annotated[int, within(1, 1_200)] = 1
@@ -261,7 +261,7 @@ class CancelOptions(Operation):
     grant: Label
     """The label of the grant."""
     quantity: Annotated[Amount, zero_is("all")] = 0
-    """The number of options. Unless the holder signs too, `all` means all unvested options."""
+    """Required: the number of options. Unless the holder signs too, `all` means all unvested options."""
     with_holder: bool = False
     """Whether the holder signs too. Required to cancel vested options."""
     reason: Annotated[str, within(0, 100)] = ""

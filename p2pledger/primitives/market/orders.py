@@ -66,9 +66,9 @@ class Order(Operation):
     account: Annotated[Account, OPTIONAL] = b""
     """Covers this account."""
     asset: Annotated[AssetName, OPTIONAL] = b""
-    """Covers only this asset. Required with a quantity."""
+    """Covers only this asset. Required with a quantity, and for a seizure, in which an empty one covers all assets."""
     quantity: Annotated[Amount, zero_is("all")] = 0
-    """The amount to freeze or seize. Required for a partial freeze."""
+    """The amount to freeze or seize. Required for a partial freeze, and for a seizure without ``only``."""
     document: Digest = bytes(32)
     """The hash of the legal document that the order rests on."""
     expires_ms: Annotated[TimeMs, zero_is("never")] = 0

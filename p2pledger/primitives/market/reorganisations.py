@@ -89,13 +89,13 @@ class AnnounceReorganisation(Operation):
     price if its ratio makes fractions. Its option may be omitted.
     """
     units: Annotated[int, fields.Amount("units", of="asset")] = 0
-    """The units that a partial call repays, or the most that a tender accepts (0 for all)."""
+    """The units that a partial call repays, or the most that a tender accepts (0 for all). Required for both."""
     min_units: Annotated[int, fields.Amount("min_units", of="asset")] = 0
     """The minimum number of units for a tender. The tender lapses if fewer are tendered."""
     money: Annotated[AssetName, OPTIONAL] = b""
     """The money in which fractions and the subscription price are paid."""
     price: Price = 0
-    """The subscription price of one new unit, for an exercise of rights."""
+    """The subscription price of one new unit. Required for an exercise of rights; 0 makes the units free."""
     default: Annotated[int, within(0, MAX_OPTIONS)] = 0
     """The option for holders who do not elect.
 

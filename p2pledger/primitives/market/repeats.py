@@ -61,6 +61,12 @@ def entry_salt(instruction: Instruct, number: int = 0) -> bytes:
     return _salt_of("instruction", instruction.reference, *days, tuple(legs), number)
 
 
+def announcement_salt(announcement: Operation, number: int) -> bytes:
+    """Return the salt of a corporate action, offering or vote. ``number`` counts equal ones that were withdrawn."""
+    terms = [field.encode(getattr(announcement, field.name)) for field in announcement.form if field.name != "salt"]
+    return _salt_of("announcement", announcement.code, tuple(terms), number)
+
+
 def _possible_fees(instruction: Instruct) -> set[Leg]:
     """Return the payments to or from the venue, and those that get nothing in return, unless all legs are such."""
     venue = instruction.by if instruction.origin is Origin.VENUE else b""

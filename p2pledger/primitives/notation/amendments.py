@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of
-from p2pledger.primitives.notation.fractions import require_fraction_terms
+from p2pledger.primitives.notation.omissions import require_stated_terms
 from p2pledger.primitives.notation.parser import parse_field, parse_with_kept, require_known_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.amendments import TermVersions, changed_terms, key_fields, term_fields
@@ -51,7 +51,7 @@ def parse_amendment(
         amendment: _AmendmentT = parse_with_kept(kind, fields, names, salt, kept)
         _require_same_basis(amendment, kept, present)
         if isinstance(amendment, Operation):
-            require_fraction_terms(amendment, {**kept, **fields}, names.decimals)
+            require_stated_terms(amendment, {**kept, **fields}, names.decimals)
     except InvalidInput as error:
         if issubclass(kind, Operation):
             error.where = ", ".join(filter(None, (operation_name(kind), error.where)))

@@ -81,11 +81,13 @@ def placeholder(field: f.Field) -> str:
 def default_text(kind: type[Any], field: f.Field) -> str:
     """Return a field's default as a user would write it.
 
-    The result is empty if there is none, or it means "not set".
+    The result is empty if there is none, it means "not set", or it is the 0 of a field that can be required.
     """
     value = defaults_of(kind).get(field.name)
     is_unset = isinstance(field, f.TimeMs | f.Day) and not value and not field.zero
     if value is None or is_unset or (isinstance(value, bytes) and not any(value)):
+        return ""
+    if type(value) is int and not value and "Required" in field_docstring(kind, field.name):
         return ""
     return _join_values(format_value(field, value, Names()))
 

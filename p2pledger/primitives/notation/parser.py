@@ -28,7 +28,7 @@ from p2pledger.primitives.notation.descriptions import (
     is_time_record,
     suggest_closest,
 )
-from p2pledger.primitives.notation.fractions import require_fraction_terms
+from p2pledger.primitives.notation.omissions import require_stated_terms
 from p2pledger.primitives.notation.quoting import quote_names
 from p2pledger.primitives.notation.splitting import split_items, split_record, split_time_record
 from p2pledger.primitives.notation.values import Names, default_salt, operation_kind, parse_scalar
@@ -51,8 +51,8 @@ _RECURRING: Final = (
     forms.Switch,
     forms.TimeMs,
 )
-_RATIO_FIELDS: Final = ("kind", "amount", "per")
-"""The terms of a corporate action that decide whether it makes fractions."""
+_RATIO_FIELDS: Final = ("kind", "amount", "per", "year_days")
+"""The terms of a corporate action that decide whether it needs a rounding or a rate."""
 _NO_NAMES: Final = Names()
 _COMPOUND: Final = (forms.ListOf, forms.Record, forms.Row)
 _ACCOUNT_PREFIX: Final = re.compile(r"\s*[0-9a-fA-F]{4,63}\s*")
@@ -124,7 +124,7 @@ def parse_with_kept(
     if isinstance(record, Operation):
         _require_decodable(record)
         if not kept or not fields.keys().isdisjoint(_RATIO_FIELDS):  # A kept rounding was chosen for the kept ratio.
-            require_fraction_terms(record, fields, names.decimals)
+            require_stated_terms(record, fields, names.decimals)
     return record
 
 
@@ -159,7 +159,7 @@ def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Cont
             fields = {**fields, "key": node}
         context.salt = default_salt(fields, salt)
         operation: Operation = parse(fields, context, b"")
-        require_fraction_terms(operation, fields, context.names.decimals)
+        require_stated_terms(operation, fields, context.names.decimals)
     except InvalidInput as error:
         _add_location(error, operation_name(kind))
         raise

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 import trio
 
-from p2pledger import Reason, sync
+from p2pledger import Reason, accept_risk, sync
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from p2pledger.services.importing.corrections import Corrections
 from tests.cli.conftest import p2pledger as p2pledger
@@ -179,7 +179,8 @@ def test_a_file_loads_again_after_its_side_has_changed(tmp_path, event):
             ledger.accept_break(*ledger.trade_breaks(SELLER)).check()
         if event == "split":
             terms = {"kind": "split", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{BOND},2,1"}
-            ledger.do("announce_reorganisation", by="CCDC", **terms).check()
+            with accept_risk():  # The other register of the bond plays no part.
+                ledger.do("announce_reorganisation", by="CCDC", **terms).check()
         for days in (2, 1, 3, 3):
             firms.delivered(days)
         assert entered(import_market_sync(path, firms.homes[SELLER], format=format)) == 0

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 import trio
 
-from p2pledger import InvalidInput, sync
+from p2pledger import InvalidInput, accept_risk, sync
 from p2pledger.services.importing import Format, import_market_sync
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.pairing import Pairing
@@ -180,7 +180,8 @@ def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms
     (held := firms.folder / "holdings.csv").write_text(f"party,instrument,quantity\nCCDC,{new},1000000000000")
     import_market_sync([path, held], firms.cluster.directory).check()
     terms = {"kind": "merger", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{new}@CSDC,2,1"}
-    ledger.do("announce_reorganisation", by="CCDC", **terms).check()
+    with accept_risk():  # The other register of the bond plays no part.
+        ledger.do("announce_reorganisation", by="CCDC", **terms).check()
 
     def delivered():
         firms.cluster.advance(timedelta(2))

@@ -28,7 +28,7 @@ def company(cluster: Cluster, web: Web) -> None:
     rights = {"investor_refusal": True, "tag_along": True, "drag_majority": "75%", "floor_price": 1, "issuable": 999}
     do.restrict_transfers(by="broker-8", asset=SHARE, money=CNY, founders="broker-7", **rights).check()
     do.grant_options(
-        asset=SHARE, grant=GRANT, holder="broker-1", quantity=9, price=2, money=CNY, expiry_day=day(30)
+        asset=SHARE, grant=GRANT, holder="broker-1", quantity=9, price=2, money=CNY, months=0, expiry_day=day(30)
     ).check()
     do.add_record(company="broker-8", label=GRANT, kind="safe", holder="broker-1", paid="5000 USD").check()
     offered = {"by": "broker-8", "security": SHARE, "quantity": 100, "price": 1, "money": CNY, "registration": "R-1"}
@@ -44,7 +44,7 @@ def company(cluster: Cluster, web: Web) -> None:
     sale = do.offer_sale(by="broker-7", buyer="broker-3", asset=SHARE, quantity=50, price=3, expires_ms="9d").check()
     do.accept_sale(by="broker-3", sale=sale.made).check()
     do.propose_drag(by="broker-4", asset=SHARE, price=5, expires_ms="9d").check()
-    tender = {"kind": "tender", "asset": CND, "record_day": day(20), "outturns": f"{CNY},101,1"}
+    tender = {"kind": "tender", "asset": CND, "record_day": day(20), "outturns": f"{CNY},101,1", "units": 0}
     web.reach(do.announce_reorganisation(by="broker-4", **tender).check().height)
 
 

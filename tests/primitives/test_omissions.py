@@ -1,4 +1,4 @@
-"""An action that makes fractions of a security says what happens to them."""
+"""An operation gives nothing away, and never takes everything, only because a term was left out."""
 
 import pytest
 
@@ -70,3 +70,36 @@ def test_fractions_of_rights_need_a_rounding():
         announce(per="10")
     assert announce(per="1") == announce(per="10", rounding="down") == "DOWN"
     assert announce(per="1000", kind="dividend", money=CASH) == "DOWN"
+
+
+COUPON = {**COMMON, "kind": "interest", "per": "1", "money": CASH, "amount": "100", "payment_day": "2031-05-07"}
+GRANT = {"asset": SHARE, "grant": "G-1", "holder": "Acme", "quantity": "50"}
+SEIZURE = {"authority": "Acme", "approver": "Acme", "party": "Acme", "target": "Acme", "power": "clawback"}
+EXERCISE = {**COMMON, "kind": "exercise", "outturns": f"{OTHER},1,1"}
+
+
+@pytest.mark.parametrize(
+    ("operation", "fields", "missing", "remedy"),
+    [
+        ("announce_action", {**COUPON, "rate": "3%"}, "year_days", {"days": 1, "year_days": 2}),
+        ("announce_action", {**COUPON, "rate": "3%", "days": 0, "year_days": 0}, "year_days", {"rate": "0%"}),
+        ("announce_action", {**COUPON, "days": 1, "year_days": 2}, "rate", {"rate": "0%"}),
+        ("announce_reorganisation", EXERCISE, "price", {"price": "0"}),
+        ("announce_reorganisation", EXERCISE, "price", {"outturns": f"{CASH},1,1"}),
+        ("announce_reorganisation", {**COMMON, "kind": "tender", "outturns": f"{CASH},9,1"}, "units", {"units": "0"}),
+        ("grant_options", {**GRANT, "months": 48, "money": CASH}, "price", {"price": "0"}),
+        ("grant_options", {**GRANT, "months": 48, "kind": "option_iso"}, "price", {"kind": "rsu"}),
+        ("grant_options", {**GRANT, "kind": "rsu"}, "months", {"months": 0}),
+        ("cancel_options", {"asset": SHARE, "grant": "G-1"}, "quantity", {"quantity": "all"}),
+        ("order", {**SEIZURE, "asset": SHARE}, "quantity", {"quantity": "all"}),
+        ("order", {**SEIZURE, "asset": SHARE}, "quantity", {"only": "ab" * 32}),
+        ("order", {**SEIZURE, "power": "forced_transfer"}, "quantity", {"power": "freeze"}),
+        ("order", {**SEIZURE, "quantity": "all"}, "asset", {"asset": ""}),
+    ],
+)
+def test_a_term_whose_default_could_cause_a_loss_is_stated(operation, fields, missing, remedy):
+    assert try_parse_operation(operation, fields, NAMES, print, bytes(16)) is None
+    with pytest.raises(InvalidInput, match=f"field {missing} is missing") as raised:
+        parse_operation(operation, fields, NAMES, bytes(16))
+    assert raised.value.code == "missing_field"
+    assert parse_operation(operation, fields | remedy, NAMES, bytes(16))

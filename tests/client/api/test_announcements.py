@@ -1,0 +1,166 @@
+"""An issuer's job that runs twice announces once, no register is forgotten, and no percentage is read per unit."""
+
+from decimal import Decimal
+from itertools import count
+
+import pytest
+
+from p2pledger import InvalidInput, accept_risk, sync
+from p2pledger.primitives.names import asset_id, is_valid_isin
+
+CASH, ISSUER, HOLDER = "CNY@ICBC", "broker-8", "broker-1"
+DATES = {"record_day": "2031-06-10", "payment_day": "2031-06-11"}
+_ISINS = filter(is_valid_isin, (f"XS{number:010}" for number in count(7_000)))
+
+
+def start(rules):
+    return sync.Cluster(1, seed=7, processes=False, index=False, start="2031-03-04", rules=rules)
+
+
+@pytest.fixture(scope="module", params=[pytest.param(9, marks=pytest.mark.slow), 10])
+def cluster(request):
+    with start(request.param) as made:
+        yield made
+
+
+def security(ledger, asset="", *, units=100):
+    asset = asset or f"{next(_ISINS)}@CSDC"
+    ledger.market.define(asset=asset, kind="security", decimals=0, issuer=ISSUER, name=asset[:12]).check()
+    if units:
+        ledger.market.issue(asset=asset, target=HOLDER, amount=units).check()
+    return asset
+
+
+def dividend(asset, **changes):
+    return {"by": ISSUER, "kind": "dividend", "asset": asset, "per": 1, "money": CASH, "amount": 2, **DATES, **changes}
+
+
+def split(asset):
+    return {"by": ISSUER, "kind": "split", "asset": asset, "record_day": "2031-06-10", "outturns": f"{asset},2,1"}
+
+
+def refusal(call, *arguments, **fields):
+    with pytest.raises(InvalidInput) as raised:
+        call(*arguments, **fields)
+    return raised.value.code
+
+
+def announced(ledger, asset):
+    lines = ledger.client.actions(asset_id(asset)).statement.lines
+    return sorted(line.amount for line in lines if line.status == "announced")
+
+
+@pytest.mark.slow
+def test_a_dividend_that_is_announced_twice_is_paid_once_and_a_special_one_beside_it():
+    with start(10) as cluster:
+        ledger = cluster.ledger()
+        share, announce = security(ledger), ledger.market.announce_action
+        dates = {"record_day": "2031-03-05", "payment_day": "2031-03-06"}
+        actions = {announce(**dividend(share, **dates)).check().made: 200}
+        assert refusal(announce, **dividend(share, **dates)) == "identifier_used"
+        actions[announce(**dividend(share, amount=5, **dates), salt=bytes(16)).check().made] = 500
+        for action, amount in actions.items():
+            ledger.market.fund_action(action=action, money=CASH, amount=amount).check()
+        before = ledger.holdings(HOLDER)[CASH]
+        cluster.fast_forward("3d")
+        assert ledger.holdings(HOLDER)[CASH] - before == Decimal(700)
+
+
+def test_another_amount_is_no_silent_second_dividend(cluster):
+    ledger = cluster.ledger()
+    share, announce = security(ledger), ledger.market.announce_action
+    first = announce(**dividend(share)).check().made
+    assert refusal(announce, **dividend(share, amount=3)) == "risk_not_accepted"
+    with accept_risk():
+        announce(**dividend(share, amount=3)).check()
+        assert refusal(announce, **dividend(share, amount=3)) == "identifier_used"
+    announce(**dividend(share, record_day="2031-09-09", payment_day="2031-09-10")).check()
+    assert announced(ledger, share) == [200, 200, 300]
+    ledger.market.withdraw_action(action=first).check()
+    with accept_risk():
+        assert announce(**dividend(share)).check().made != first
+    assert announced(ledger, share) == [200, 200, 300]
+
+
+def test_equal_announcements_that_are_prepared_together_are_one(cluster):
+    ledger = cluster.ledger()
+    share = security(ledger)
+    for name, fields in ("announce_action", dividend(share)), ("announce_reorganisation", split(share)):
+        for operation in [ledger.operation(name, **fields) for _ in range(2)]:
+            ledger.client.transact([operation], *ledger.signing([operation]))
+    assert len(announced(ledger, share)) == 2
+
+
+def test_a_repeat_with_a_key_returns_the_first_outcome(cluster):
+    share = security(cluster.ledger())
+    outcomes = [cluster.ledger().market.announce_action(**dividend(share), once=share).check() for _ in range(2)]
+    assert outcomes[0].height == outcomes[1].height
+    assert announced(cluster.ledger(), share) == [200]
+
+
+def test_a_rate_cannot_be_amended_onto_a_plain_amount(cluster):
+    ledger = cluster.ledger()
+    own = {"by": ISSUER, "salt": b"r" * 16}
+    ledger.market.announce_action(**dividend(security(ledger), kind="interest", **own)).check()
+    assert refusal(ledger.market.announce_action, **own, rate="3%") == "missing_field"
+    assert refusal(ledger.market.announce_action, **own, days=1, year_days=2) == "missing_field"
+    ledger.market.announce_action(**own, rate="3%", days=1, year_days=2).check()
+    ledger.market.announce_action(**own, year_days=4).check()
+
+
+def test_offerings_votes_and_tenders_are_announced_once(cluster):
+    ledger = cluster.ledger()
+    share, market = security(ledger), ledger.market
+    market.issue(asset=share, target=ISSUER, amount=100).check()
+    offering = {"by": ISSUER, "security": share, "quantity": 10, "price": 1, "money": CASH, "registration": "R-1"}
+    vote = {"by": ISSUER, "question": "Merge?", "assets": share, "record_day": "2031-03-20"}
+    tender = {"kind": "tender", "asset": share, "record_day": "2031-06-10", "units": 5}
+    for call, fields, changed in (
+        (market.open_offering, {**offering, "closes_ms": "2031-04-01T10:00Z"}, {"closes_ms": "9d"}),
+        (market.call_vote, {**vote, "closes_ms": "2031-04-01T10:00Z"}, {"closes_ms": "30d"}),
+        (market.announce_reorganisation, {**tender, "by": ISSUER, "outturns": f"{CASH},9,1"}, {"units": 6}),
+    ):
+        call(**fields).check()
+        assert refusal(call, **fields) == "identifier_used"
+        assert refusal(call, **fields | changed) == "risk_not_accepted"
+    market.open_offering(**offering | {"registration": "R-2"}, closes_ms="9d").check()
+    market.announce_reorganisation(**tender, by="broker-2", outturns=f"{CASH},10,1").check()
+
+
+def test_a_split_covers_all_registers_and_a_merger_those_with_units(cluster):
+    ledger = cluster.ledger()
+    share, announce = security(ledger), ledger.market.announce_reorganisation
+    mirror = security(ledger, share.replace("CSDC", "CCDC"), units=0)
+    with pytest.raises(InvalidInput, match=f"no split on 2031-06-10 is announced for {mirror}"):
+        announce(**split(share))
+    ledger.all_of([("announce_reorganisation", split(each)) for each in (share, mirror)]).check()
+    share = security(ledger)
+    mirror = security(ledger, share.replace("CSDC", "CCDC"), units=0)
+    merger = {"by": ISSUER, "kind": "merger", "record_day": "2031-09-09", "outturns": f"{CASH},1,1"}
+    ledger.operation("announce_reorganisation", **merger, asset=share)
+    ledger.market.issue(asset=mirror, target=HOLDER, amount=1).check()
+    assert refusal(announce, **merger, asset=share) == "risk_not_accepted"
+    with accept_risk():
+        announce(**merger, asset=share).check()
+    announce(**merger, asset=mirror).check()
+
+
+@pytest.mark.parametrize(("face_value", "right", "defaulted"), [("1", "0.995", "0.05"), ("1000", "995", "15")])
+def test_a_price_in_percent_is_refused(cluster, face_value, right, defaulted):
+    ledger = cluster.ledger()
+    bond, market = security(ledger), ledger.market
+    market.set_face_value(by="CSDC", asset=bond, face_value=face_value).check()
+    value = {"by": "CSDC", "name": f"{bond}/{CASH}", "day": "2031-03-03"}
+    with pytest.raises(InvalidInput, match=f"99.5% of that is {right}"):
+        market.publish_value(**value, value="99.5")
+    market.publish_value(**value, value=right).check()
+    assert refusal(market.correct_value, **value, value="99.5", reason="typo") == "risk_not_accepted"
+    market.correct_value(**value, value=defaulted, reason="default").check()
+    assert refusal(ledger.publish_price, "CSDC", bond, "99.5") == "risk_not_accepted"
+    with accept_risk():
+        ledger.publish_price("CSDC", bond, "99.5").check()
+    terms = {"security": bond, "quantity": 2, "money": CASH, "expires_ms": "1h"}
+    request = market.request_quotes(by="broker-2", side="buy", **terms).check().made
+    quote = {"by": HOLDER, "answers": request, "side": "sell", "lot": 2, **terms}
+    assert refusal(market.send_quote, **quote, price="99.5") == "risk_not_accepted"
+    market.send_quote(**quote, price=right).check()
