@@ -151,7 +151,7 @@ class OpenRepo(Operation):
     cash: Annotated[Amount, zero_is("auto")] = 0
     """The purchase price, or the debt that a pledge secures. ``auto`` is the collateral's value after its haircut."""
     rate: Rate = NO_RATE
-    """The annual repo rate."""
+    """The annual repo rate. Required except for a pledge."""
     start_day: Annotated[Day, zero_is("today")] = 0
     """The purchase date."""
     end_day: Annotated[Day, zero_is("open")] = 0

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.cap_table import CancelOptions, GrantOptions
     from p2pledger.primitives.market.orders import Order
     from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
+    from p2pledger.primitives.market.repos import OpenRepo
 
 _Written: TypeAlias = Mapping[str, PlainValue]
 _Decimals: TypeAlias = Mapping[bytes, int]
@@ -83,6 +84,11 @@ def _check_order(terms: Order, fields: _Written, decimals: _Decimals) -> None:
         raise _missing("asset", "the seizure would take every asset", "Give the asset, or an empty one ('') for all")
 
 
+def _check_repo(terms: OpenRepo, fields: _Written, decimals: _Decimals) -> None:
+    if terms.kind is not type(terms.kind).PLEDGE and "rate" not in fields:
+        raise _missing("rate", "the cash would be lent without interest", "Give the annual repo rate, or 0%")
+
+
 def _is_security(asset: bytes) -> bool:
     return is_valid_isin(asset_text(asset).partition("@")[0])
 
@@ -120,6 +126,7 @@ _CHECKS: Final[Mapping[str, Callable[[Any, _Written, _Decimals], None]]] = {
     "AnnounceReorganisation": _check_reorganisation,
     "CancelOptions": _check_cancellation,
     "GrantOptions": _check_grant,
+    "OpenRepo": _check_repo,
     "Order": _check_order,
 }
 """The operations are recognised by name, to avoid importing their modules."""
