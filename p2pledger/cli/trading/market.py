@@ -139,6 +139,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     ``Names``; it is off for the former spellings of commands.
     """
     from p2pledger.client.api.confirmed_terms import ANNOUNCING, PRICING
+    from p2pledger.client.api.hash_locks import FULFIL_ESCROW
     from p2pledger.client.api.market import EXTRA_FIELDS
     from p2pledger.client.api.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import note_on_omitted_terms, placeholder
@@ -156,7 +157,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     lists = {item.name: item for item in form if isinstance(item, ListOf)}
     has_on = any(item.name == "on" for item in kind.form)
     has_policy = any(isinstance(item, SigningPolicy) for item in kind.form)
-    has_risk = has_policy or kind.__name__ in ANNOUNCING | PRICING
+    has_lists = kind.amends is not None and bool(kind.amends.lists)
+    has_risk = has_policy or has_lists or kind.__name__ in {*ANNOUNCING, *PRICING, FULFIL_ESCROW}
 
     def run(
         sign: list[str] | None = None,
@@ -348,7 +350,7 @@ def send_operation(
     from p2pledger.client.api.confirmed_terms import with_confirmed_terms
     from p2pledger.client.api.expected_terms import with_expected_terms
     from p2pledger.client.api.expiry import with_expiry
-    from p2pledger.client.api.hash_locks import require_deliverable
+    from p2pledger.client.api.hash_locks import confirm_claims, require_deliverable
     from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
     from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
@@ -412,6 +414,8 @@ def send_operation(
                 confirm(await upgrade_risks(client, [operation], warn), is_accepted=simulate, override=override)
                 payer, keypairs = await _signing(client, remote, operation, names, sign)
                 await require_deliverable(client, [operation], keypairs)
+                if not simulate:
+                    await confirm_claims(client, [operation], payer, keypairs)
             except InvalidInput:
                 if repeat := await find_repeated(
                     client, remote, once, request, sign[0] if sign else texts.get("by", "")

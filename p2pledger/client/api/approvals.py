@@ -442,6 +442,7 @@ class ApprovalCalls(LedgerBase):
                 by = by or (named if isinstance(named, str) else "")
             content.update(request_digest([step]))
         queue, once = await self._approval_queue(timeout_s), idempotency_key(steps, once)
+        self._has_keyed_requests |= bool(once)
         digest = b"" if all(isinstance(step, Draft) for step in steps) else content.digest()
         draft_ids = [step.id if isinstance(step, Draft) else b"" for step in steps]
         if failure is None:

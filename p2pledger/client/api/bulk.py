@@ -105,6 +105,7 @@ class BulkCalls(LedgerBase):
         for start in numbers[1::MAX_CALLS]:
             await prepare_part(numbers[start : start + MAX_CALLS])
         require_separate_records((prepared[at].operations for at in numbers), "item")
+        await self._require_not_requested(prepared.values(), timeout_s)
         return await self._execute_each(len(given), lambda part: [prepared[at] for at in part], _OF_ITEMS, timeout_s)
 
     @checks_arguments

@@ -135,6 +135,8 @@ class TransactionIntent:
     is_repeat: bool = False
     earlier: OutboxEntry | None = None
     """The transaction whose outcome this call shares, which may leave the outbox before the call is executed."""
+    may_be_requested: bool = False
+    """Whether the payer may have used the idempotency key for an approval request (``key_routes.py``)."""
 
     def is_repeat_on_ledger(self, kept: OutboxEntry) -> bool:
         """Return whether the ledger takes this call and an earlier one with its key for the same."""

@@ -18,13 +18,13 @@ from dataclasses import field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from p2pledger.client.api.amendments import fetch_all_terms
+from p2pledger.client.api.amendments import fetch_all_terms, find_dropped_items
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.confirmed_terms import ANNOUNCING, PRICING
 from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
-from p2pledger.client.api.hash_locks import OPEN_ESCROW
+from p2pledger.client.api.hash_locks import FULFIL_ESCROW, OPEN_ESCROW
 from p2pledger.client.api.own_sides import (
     PLAIN_TRADE,
     SideDefaults,
@@ -136,7 +136,7 @@ def _is_plain_amendment(name: str) -> bool:
 @lru_cache(1_024)
 def _is_eligible(name: str) -> bool:
     plan, kind = lookup_plan(name), operation_kind(name)
-    if kind.amends or kind.__name__ in (*UPGRADE_OPERATIONS, *ANNOUNCING, OPEN_ESCROW):
+    if kind.amends or kind.__name__ in (*UPGRADE_OPERATIONS, *ANNOUNCING, OPEN_ESCROW, FULFIL_ESCROW):
         return False
     return plan.is_self_contained or name == _ORDER
 
@@ -410,6 +410,8 @@ def _build_amendment(call: PlainCall, names: Names, present: _PresentTerms | Non
     try:
         made = parse_amendment(operation_kind(name), fields, names, os.urandom(16), present.versions, present.now_ms)
     except Exception:  # The general path raises it again, for this caller alone.
+        return None
+    if find_dropped_items(made, present.versions, present.now_ms):
         return None
     return PreparedCall([with_guard(made, present.versions) if present.can_guard else made])
 

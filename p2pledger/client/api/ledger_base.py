@@ -21,8 +21,9 @@ from p2pledger.client.api.expected_terms import with_expected_terms
 from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
 from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, account_fields, is_eligible, named_signers
 from p2pledger.client.api.frozen import fetch_frozen
-from p2pledger.client.api.hash_locks import require_deliverable
+from p2pledger.client.api.hash_locks import confirm_claims, require_deliverable
 from p2pledger.client.api.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
+from p2pledger.client.api.key_routes import require_not_requested
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
@@ -100,6 +101,7 @@ class LedgerBase:
         self.client = client
         self._resolver = Resolver(client, keypairs, key_files)
         self._fast_path = FastPath(client, self._resolver)
+        self._has_keyed_requests = False
 
     async def __aenter__(self) -> Self:
         return self
@@ -257,6 +259,8 @@ class LedgerBase:
     ) -> Outcome:
         with ReadAhead(self.client) as guesses:
             intent = await self._prepare_intent(operations, once, timeout_s, guesses=guesses)
+            if intent.may_be_requested:
+                await self._require_not_requested([intent], timeout_s)
             await self.client.execute_intents([intent], timeout_s)
         assert intent.outcome is not None
         return intent.outcome
@@ -297,7 +301,13 @@ class LedgerBase:
         if once:
             written = [fields for _, fields in _expand_trades(operations)]
             intent.ledger_digests = request_digest(operations), content_digest(made, written, digest)
+            # An account that one key controls has no use for approval, so its payments are spared the query.
+            intent.may_be_requested = self._has_keyed_requests or len(prepared.keypairs) > len({*prepared.signers})
         return intent
+
+    async def _require_not_requested(self, intents: Iterable[TransactionIntent], timeout_s: float) -> None:
+        if calls := [(intent.payer, intent.once) for intent in intents if intent.may_be_requested]:
+            await self._read_with_retry(partial(require_not_requested, self.client, calls), timeout_s)
 
     async def _find_first(self, once: str, request: bytes, by: object, timeout_s: float) -> Outcome | None:
         """Return the first outcome of a call that cannot be built any more. ``by`` names its signer, if known."""
@@ -349,6 +359,7 @@ class LedgerBase:
             accounts = named or await _fetch_required_signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)
             await require_deliverable(self.client, made, keypairs)
+            await confirm_claims(self.client, made, accounts[0], keypairs)
             return PreparedCall(made, accounts, keypairs)
 
         with allow_stale_while_preparing():
