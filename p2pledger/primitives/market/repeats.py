@@ -13,6 +13,7 @@ A cancelled instruction keeps its identifier, so each *entry* of the same terms 
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from hashlib import sha256
 from typing import Final, TypeGuard
 
@@ -68,16 +69,27 @@ def announcement_salt(announcement: Operation, number: int) -> bytes:
 
 
 def _possible_fees(instruction: Instruct) -> set[Leg]:
-    """Return the payments to or from the venue, and those that get nothing in return, unless all legs are such."""
+    """Return the payments to or from the venue, and those that get nothing in return, unless they may be prices.
+
+    A price can come from another account than the buyer's, or go to another than the seller's. So the largest payment
+    to each seller is no fee, nor is the largest in each money of the trade, nor any if all legs look like fees.
+    """
     venue = instruction.by if instruction.origin is Origin.VENUE else b""
     routes = {(leg.giver, leg.taker) for leg in instruction.legs}
-    fees = {
-        leg
-        for leg in instruction.legs
-        if (venue in (leg.giver, leg.taker) or (leg.taker, leg.giver) not in routes)
-        and not is_valid_isin(asset_text(leg.asset).partition("@")[0])
-    }
-    return set() if fees.issuperset(instruction.legs) else fees
+    payments = {leg for leg in instruction.legs if not is_valid_isin(asset_text(leg.asset).partition("@")[0])}
+    fees = {leg for leg in payments if venue in (leg.giver, leg.taker) or (leg.taker, leg.giver) not in routes}
+    if not fees or fees.issuperset(instruction.legs):
+        return set()
+    sellers = {leg.giver for leg in instruction.legs if leg not in payments}
+    fees -= _largest([leg for leg in payments if leg.taker in sellers], lambda leg: leg.taker + leg.asset)
+    monies = {leg.asset for leg in payments - fees or payments}
+    return fees - _largest([leg for leg in payments if leg.asset in monies], lambda leg: leg.asset)
+
+
+def _largest(legs: Sequence[Leg], group_of: Callable[[Leg], bytes]) -> set[Leg]:
+    """Return the legs with the largest amount of their group. All equal ones count, so their order does not matter."""
+    amounts = {group_of(leg): leg.amount for leg in sorted(legs, key=lambda leg: leg.amount)}
+    return {leg for leg in legs if leg.amount == amounts[group_of(leg)]}
 
 
 def _order_salt(order: EnterTradingOrder) -> bytes:

@@ -10,16 +10,20 @@ from p2pledger.client.api.amendments import fetch_terms
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.cross_ledger import LedgerLink, LinkStatus
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import changes
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.responses.restrictions import Restrictions
 from tests.client.api.amended_records import CASE_OF, Client, amend, send, with_record
 from tests.market.closing import close
+from tests.market.features.corporate_actions.servicing import announced, market
 from tests.market.features.exchange.venue import read
 from tests.market.features.governance import council
 from tests.market.features.restrictions import company
 from tests.market.market_world import SHARE
 from tests.market.small_market import altered, key
+from tests.market.trading import TODAY
 
 
 @pytest.mark.parametrize("reader", ["dave", "dealer", "a stranger"])
@@ -70,3 +74,12 @@ def test_a_renewal_opens_a_link_only_from_the_status_that_its_author_saw(seen, p
     row = world.row(LedgerLink, row_key)
     assert (row.status, row.max_open) == ((LinkStatus.OPEN, 30) if seen is present else (present, 20))
     assert row.caps == link.caps
+
+
+def test_a_postponed_record_date_does_not_keep_its_ex_date_unasked():
+    """With the old ex-date, everybody who buys in the four weeks between would lose the dividend."""
+    dates = {"ex_day": TODAY + 2, "record_day": TODAY + 3, "payment_day": TODAY + 4}
+    dividend = announced(world := market(), kind=ActionKind.DIVIDEND, **dates)
+    postponed = replace(dividend, record_day=TODAY + 31, payment_day=TODAY + 32)
+    with pytest.raises(InvalidInput, match="ex_day"):
+        amend(world, postponed, "record_day", "payment_day")
