@@ -12,7 +12,7 @@ from p2pledger import Client, sync
 from p2pledger.client.api.client import TimedOut
 from p2pledger.engine.server.children import module_command
 from tests.cli.conftest import environment
-from tests.client.api.market_calls import CASH
+from tests.client.api.market_calls import BOND, CASH
 from tests.polling import wait_until
 
 
@@ -116,3 +116,32 @@ def test_commands_that_wait_side_by_side_are_two_payments_and_name_their_transac
         ledger = cluster.ledger()
         ledger.read_barrier()
         assert ledger.holdings("broker-2")[CASH] == before + 80
+
+
+def test_a_change_that_was_undone_since_its_interruption_is_not_reported_as_done(cluster, p2pledger):
+    def limit_holders(count):
+        words = "asset", "set-holder-rules", "--by", "CSDC", "--asset", BOND, "--most-holders", count
+        return p2pledger(*words, "--json", "-d", cluster.directory)
+
+    with timing_out(is_sent=True):
+        limit_holders(100)
+    assert limit_holders(200).code == 0
+    again = limit_holders(100)
+    assert again.code != 0 or not again.values["is_repeat"], "the limit is still 200"
+
+
+def test_the_replacement_of_an_expired_transaction_survives_a_second_interruption(cluster, pay):
+    with timing_out(is_sent=False):
+        pay()
+    for _ in range(22):
+        cluster.ledger().transfer("broker-3", "broker-4", CASH, 1).check()
+
+    async def lose_success(client, transactions, *, timeout_s, deliver=Client.submit_and_wait):
+        if (outcomes := await deliver(client, transactions))[0].ok:
+            raise TimedOut("no outcome")
+        return outcomes
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Client, "submit_and_wait", lose_success)
+        assert pay()[1] == 40
+    assert pay()[1] == 40
