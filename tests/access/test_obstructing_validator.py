@@ -1,5 +1,6 @@
 """One validator of four obstructs a client that has no node. It is outvoted, and the client's work goes on."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -9,8 +10,12 @@ from p2pledger import Cluster, Moved, connect
 from p2pledger.client.access.consortium import node_directory
 from p2pledger.client.api import confirmed_outcomes
 from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.retired import open_history
+from p2pledger.client.api.upgrade_risks import upgrade_risks
 from p2pledger.engine.directory.config import load_config, write_config
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Submitted
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import MAX_DEPTH
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.reasons import Reason
@@ -95,6 +100,38 @@ async def test_a_false_answer_about_one_index_does_not_hide_the_other_two(cluste
         paid = (await ledger.transfer(A, B, CASH, 1)).check()
         with trio.fail_after(30):
             assert await next_change(ledger.events(A, after=paid.height - 1)) == -1
+
+
+@pytest.mark.slow
+async def test_a_false_height_of_one_index_does_not_hold_up_history(cluster, p2pledger, monkeypatch):
+    def falsify(subjects, message):
+        if subjects & {"index_status", "reach"}:
+            return replace(message, result=(0, *message.result[1:]))
+        return replace(message, height=2**40) if "current" in subjects else message
+
+    await start_indexes(cluster, 3)
+    office = await office_at(cluster, p2pledger)
+    Wire(monkeypatch).lies[first_node(office)[1]] = falsify
+    async with connect(office) as ledger:
+        paid = (await ledger.transfer(A, B, CASH, 1)).check()
+        async with open_history(ledger.client, paid.height) as past:
+            assert past.of.height >= paid.height
+            assert (await past.outcomes_of([bytes(32)])).lines == (None,)
+
+
+@pytest.mark.slow
+async def test_one_validator_cannot_hide_that_the_others_lack_new_rules(cluster, p2pledger, monkeypatch):
+    def claim_next_rules(subjects, message):
+        if "health" in subjects:
+            peers = [{"key": seat.key.hex(), "release": "9.0", "rules": NEWEST_RULES + 1} for seat in seats]
+            return replace(message, result=(json.dumps({"connected": peers}),))
+        return message
+
+    seats, office = cluster.genesis.validator_set.members, await office_at(cluster, p2pledger, "CSDC")
+    Wire(monkeypatch).lies[first_node(office)[1]] = claim_next_rules
+    async with connect(office) as ledger:
+        [risk] = await upgrade_risks(ledger.client, [ActivateRules(NEWEST_RULES + 1, 99, ())], pytest.fail)
+    assert risk.count(f"with rules up to {NEWEST_RULES}") == 4
 
 
 @pytest.mark.slow

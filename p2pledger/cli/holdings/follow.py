@@ -114,11 +114,11 @@ def index(common: Common) -> None:
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.index import connect_index
+    from p2pledger.client.api.index import IndexClient, open_index
 
     async def run() -> tuple[str, IndexStatus]:
         async with RemoteNetwork(common.directory).connect(node=common.node) as client:
-            found = await connect_index(client)
+            found = await open_index(client, IndexClient, is_report=True)
             return found.node.name, await found.index_status()
 
     name, status = trio.run(run)

@@ -53,6 +53,8 @@ _PAUSE_S: Final = 0.1
 _STALE_PAUSE_S: Final = 1.0
 _CATCH_UP_TIMEOUT_S: Final = 15.0
 """How long to retry an index that refuses a session because it has not reached the block that admits the key."""
+_START_TIMEOUT_S: Final = 10.0
+"""How long to believe an untrusted node which says that its index is starting."""
 _POLL_INTERVAL_S: Final = 0.02
 _RECHECK_INTERVAL_MS: Final = 100
 _CLOSED_PORT_HINT: Final = "Open its port, or wait: an index that is behind does not know later members"
@@ -82,6 +84,9 @@ class IndexClient(Queries):
         if self._source is None:
             return 0, None
         client, node = self._source
+        if self._witnesses is not None and (witnesses := _witnesses_of(client)):  # Its node could name any height.
+            _, mark = await witnesses.read("current", (), client.seen_height)
+            return client.seen_height, mark
         with trio.move_on_after(2 * SILENCE_TIMEOUT_S):
             standing = await node.standing()
             return max(standing.height, client.seen_height), standing.mark
@@ -91,10 +96,19 @@ class IndexClient(Queries):
         """Wait until the index is current. Raises StaleAnswer outside of ``allow_stale`` if it does not get there."""
         needed, mark = await self.needed_height()
         until_s = trio.current_time() + FAILOVER_TIMEOUT_S
-        while mark is None and (reached := height_of(await self.index_status())) < needed:
+        while mark is None:
+            if self._trusts_node:
+                reached = height_of(await self.index_status())
+            else:
+                reached = (await self._query_and_decode(Moment, "moment", "height", needed, b"")).height
+            if reached >= needed:
+                break
             if trio.current_time() > until_s:
                 mark = Staleness(self.node.name, "index_behind", reached)
-            await self.wait_for_height(needed, wait_ms=_RECHECK_INTERVAL_MS)
+            if self._trusts_node:
+                await self.wait_for_height(needed, wait_ms=_RECHECK_INTERVAL_MS)
+            else:
+                await trio.sleep(_PAUSE_S)
         if mark is not None:
             accept_stale(mark)
 
@@ -277,25 +291,39 @@ async def open_index(
 
     With ``is_report`` the answers are only shown, so one untrusted index is used if there is no other to confirm it.
     """
-    index = await _find_index(client, kind, patience_s)
-    witnesses: Witnesses | None = getattr(client, "_witnesses", None)
-    if witnesses is None or witnesses.trusts(index.node.node_key):
-        return index
-    index._witnesses = witnesses.for_index()
-    try:
-        if not await index._witnesses.are_enough_reachable():
-            name = index.node.name
-            what = f"too few validators have a history index to confirm that of node {name}"
-            if not is_report:
-                hint = f"Keep an index at your own node, or trust {name} by naming it with --node or node="
-                raise RequestFailed(what, hint=f"{hint} ('p2pledger docs trust')", code=TOO_FEW_INDEXES)
+    until_s, witnesses = trio.current_time() + patience_s, _witnesses_of(client)
+    while True:
+        index = await _find_index(client, kind, patience_s)
+        if witnesses is None or witnesses.trusts(index.node.node_key):
+            return index
+        others = index._witnesses = witnesses.for_index()
+        try:
+            if await others.are_enough_reachable():
+                return index
+        except BaseException:
+            index.end_node_session()
+            raise
+        name = index.node.name
+        what = f"too few validators have a history index to confirm that of node {name}"
+        if is_report:
             logging.getLogger("p2pledger").warning("this report is unconfirmed: %s", what)
-            index._witnesses.close()
+            others.close()
             index._witnesses = None
-    except BaseException:
+            return index
         index.end_node_session()
-        raise
-    return index
+        if not others.is_any_index_away or trio.current_time() >= until_s:
+            hint = f"Keep an index at your own node, or trust {name} by naming it with --node or node="
+            raise RequestFailed(what, hint=f"{hint} ('p2pledger docs trust')", code=TOO_FEW_INDEXES)
+        await trio.sleep(_STALE_PAUSE_S)
+
+
+def _witnesses_of(client: Connection) -> Witnesses | None:
+    return getattr(client, "_witnesses", None)
+
+
+def _is_trusted(client: Connection, endpoint: Endpoint) -> bool:
+    witnesses = _witnesses_of(client)
+    return witnesses is None or endpoint.node_key is None or witnesses.trusts(endpoint.node_key)
 
 
 async def _find_index(client: Connection, kind: type[_IndexT], patience_s: float) -> _IndexT:
@@ -310,18 +338,26 @@ async def _find_index(client: Connection, kind: type[_IndexT], patience_s: float
                 index = await _connect_index_at(client, kind, place)
             except StaleAnswer as error:
                 stale.append((place, error.mark))
-            except RequestFailed as error:
-                if error.code not in ("no_index", "index_starting"):
-                    raise
-                answered.add(place.node_key)
-                is_starting = is_starting or error.code == "index_starting"
-                refusal = error
             except (CannotConnect, NodeRefused, ConnectionLost) as error:
                 if client.is_closed:
                     raise
                 if error.hint == _CLOSED_PORT_HINT:
                     of_index = error
                 refusal = refusal if answered or refusal.code == "stranger" else error
+            except P2PLedgerError as error:
+                is_trusted = _is_trusted(client, place)
+                if error.code not in ("no_index", "index_starting"):
+                    if is_trusted:
+                        raise
+                    refusal = refusal if answered else error  # One faulty node must not hide the others' indexes.
+                    continue
+                answered.add(place.node_key)
+                refusal = error
+                if error.code == "index_starting":
+                    if is_trusted or trio.current_time() < began_s + max(patience_s, _START_TIMEOUT_S):
+                        is_starting = True
+                    else:
+                        refusal = RequestFailed(error.what, hint="Ask again later", code="no_index")
             else:
                 return index
         waited_s = trio.current_time() - began_s

@@ -139,7 +139,7 @@ def parse_interface(abi: bytes) -> Interface:
 
 async def _open_finished(client: Queries, names: Names, line: ProgramLine, caller: bytes) -> OpenedProgram:
     try:
-        async with open_history(client, max(client.seen_height, (await client.status()).final_height)) as past:
+        async with open_history(client, await client.final_height()) as past:
             active, finished = line.deployed_height, past.of.height
             while finished - active > 1:
                 past.of = await past.resolve_moment((active + finished) // 2)

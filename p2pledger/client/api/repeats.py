@@ -1,7 +1,7 @@
 """Lets a cancelled instruction enter again, and refuses a repeat that the ledger would not know by its identifier.
 
 An instruction with a common reference has the salt of its first entry when it is parsed
-(``primitives/market/repeats.py``). A stale or missing answer leaves that salt, which can only cause a refusal.
+(``primitives/market/repeats.py``). A stale or withheld answer leaves that salt, which can only cause a refusal.
 """
 
 from __future__ import annotations
@@ -21,17 +21,23 @@ from p2pledger.primitives.responses.matching import SUCCEEDED, InstructionEntrie
 
 _MAX_QUERIED_LEGS: Final = 512
 _FIRST_ENTRY: Final = InstructionEntry(0, "new", b"")
-_UNANSWERED: Final = ("not_entitled", "too_many_rows", "unknown_view")
+_UNANSWERED: Final = ("not_entitled", "too_many_rows")
 
 
 async def fetch_entries(client: Queries, instructions: Sequence[Instruct]) -> list[InstructionEntry]:
-    """Return what the ledger knows of each instruction, with one query for many."""
+    """Return what the ledger knows of each instruction, with one query for many.
+
+    Raises RequestFailed ``unknown_view`` at a node of an earlier release.
+    """
     entries: list[InstructionEntry] = []
     for batch in _batches(instructions):
         operations = tuple(encode(each.values()) for each in batch)
         try:
             entries += (await client.view(InstructionEntries, "instruction_entries", operations)).statement.lines
         except RequestFailed as error:
+            if error.code == "unknown_view":
+                error.what = f"the node cannot check whether instruction {batch[0].reference} was entered before"
+                error.why = "its release lacks the view instruction_entries"
             if error.code not in _UNANSWERED:
                 raise
             for each in batch:  # The others may have an answer.

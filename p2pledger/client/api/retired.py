@@ -30,8 +30,8 @@ INDEX_TIMEOUT_S: Final = 15.0
 """How long to wait for an index that is starting, or has not reached the last retirement."""
 _PAUSE_S: Final = 0.1
 _MAX_PROOF_PARTS: Final = 4_096
-INDEX_UNAVAILABLE_CODES: Final = ("no_index", "cannot_connect")
-"""The error codes that ``open_history`` raises if no index is available."""
+INDEX_UNAVAILABLE_CODES: Final = ("no_index", "cannot_connect", TOO_FEW_INDEXES)
+"""The error codes that ``open_history`` raises if no index is available, or none that can be confirmed."""
 
 
 async def fetch_retention_status(client: Queries) -> Retirement:
@@ -59,9 +59,10 @@ async def open_history(client: Queries, height: int, *, is_report: bool = False)
                 raise RequestFailed(
                     "no node with a history index answers", why=str(error), code="cannot_connect"
                 ) from None
-            while (reached := (await past.index_status()).height) < height:  # noqa: ASYNC110 (another process)
-                await trio.sleep(_PAUSE_S)
-            if not past._trusts_node:  # The indexes must agree on the block, and one of them must not choose it.
+            if past._trusts_node:
+                while (reached := (await past.index_status()).height) < height:  # noqa: ASYNC110 (another process)
+                    await trio.sleep(_PAUSE_S)
+            else:  # The indexes must agree on the block, and one of them must not choose it or hold it up.
                 reached = max(height, client.seen_height)
             past.of = await past.resolve_moment(reached)
             while past.of.height < reached:
@@ -89,7 +90,7 @@ async def fetch_retired_view(
             async with open_history(client, height) as past:
                 return await past.view(kind, name, *arguments)
         except RequestFailed as error:
-            if error.code not in (*INDEX_UNAVAILABLE_CODES, TOO_FEW_INDEXES, *UNKNOWN_RECORD_CODES):
+            if error.code not in (*INDEX_UNAVAILABLE_CODES, *UNKNOWN_RECORD_CODES):
                 raise
             if error.code in UNKNOWN_RECORD_CODES:
                 if refusal.code != "retired":
@@ -149,7 +150,7 @@ async def past_identifiers(client: Queries, kind: str, digits: str) -> list[Iden
         async with nullcontext(client) if isinstance(client, Earlier) else open_history(client, height) as past:
             return list((await past.view(Identifiers, "past_identifiers", kind, digits)).statement.lines)
     except RequestFailed as error:
-        if error.code not in (*INDEX_UNAVAILABLE_CODES, TOO_FEW_INDEXES, "pruned", "unknown_view"):
+        if error.code not in (*INDEX_UNAVAILABLE_CODES, "pruned", "unknown_view"):
             raise
         return None
 

@@ -49,6 +49,8 @@ _FIRST_WAIT_S: Final = 1.0
 """How long to wait for pending outcomes before searching the blocks for ones that were evicted from memory."""
 _MAX_SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
 """The maximum bytes of transactions in one submission. The rest of the message is for framing."""
+_MAX_UNTRUSTED_PAUSE_MS: Final = 1_000
+"""The longest pause that an untrusted node can ask for. A longer one would keep a call from moving to another node."""
 _WAKE_BATCH_SIZE: Final = 64
 _MAX_WAKE_DELAY_STEPS: Final = 3
 """The most scheduler turns by which a woken call is delayed, so that waiting calls resume in up to four groups.
@@ -215,6 +217,8 @@ class Submissions(SharedReads):
                 raise self._protocol_error("the node replied to a submission with an unexpected message")
             codes += answer.codes if confirming is None else await confirming.confirm_codes(group, answer.codes)
             retry_after_ms = max(retry_after_ms, answer.retry_after_ms)
+        if confirming is not None:
+            retry_after_ms = min(retry_after_ms, _MAX_UNTRUSTED_PAUSE_MS)
         return Submission(tuple(codes), retry_after_ms)
 
     async def _wait_until_writable(self) -> None:

@@ -96,8 +96,8 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
     more = f" and {len(reasons) - _MAX_SHOWN_NODES} more" if reasons[_MAX_SHOWN_NODES:] else ""
     named = escape_invisible(", ".join(reasons[:_MAX_SHOWN_NODES])) + more
     # An older node cannot report its peers. Clients that vote through it for rules which it runs must keep working.
-    own = releases[client.node.node_key]
-    is_trusted = own == NodeRelease.from_wire_version(client.node.wire_version) and own.rules >= version
+    own = releases.get(client.node.node_key) if client._trusts_node else None
+    is_trusted = own and own == NodeRelease.from_wire_version(client.node.wire_version) and own.rules >= version
     weight = validators.total_weight - sum(seat.weight for seat in unfit if seat.key in releases or not is_trusted)
     if weight < validators.quorum:
         weights = f"the quorum is {validators.quorum} of {validators.total_weight}, and {weight} can run them"
@@ -161,13 +161,16 @@ async def _newest_validators(client: Client) -> Validators:
 async def _fetch_releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeRelease]:
     """Return the releases of these nodes by key.
 
-    The client's node is asked first, and then the missing nodes directly, unless the client is bound to one node.
+    A trusted node reports its peers. The other nodes are asked directly, unless the client is bound to one node.
     """
-    known = {client.node.node_key: await _release_of(client)}
-    with suppress(RequestFailed):
-        [text] = await client.query("health")
-        for peer in parse_json(str(text)).get("connected", ()):
-            known[bytes.fromhex(peer["key"])] = NodeRelease(peer["release"], peer["rules"])
+    known: dict[bytes, NodeRelease] = {}
+    if client._trusts_node:
+        known[client.node.node_key] = await _release_of(client)
+        with suppress(RequestFailed):
+            [text] = await client.query("health")
+            if client._trusts_node:  # The client may have moved meanwhile.
+                for peer in parse_json(str(text)).get("connected", ()):
+                    known[bytes.fromhex(peer["key"])] = NodeRelease(peer["release"], peer["rules"])
 
     async def query_endpoint(endpoint: Endpoint) -> None:
         with suppress(P2PLedgerError):
@@ -179,8 +182,8 @@ async def _fetch_releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeR
 
     if missing := keys - known.keys():
         with trio.move_on_after(_QUERY_TIMEOUT_S):
-            if client.discover_endpoints is not None:
-                await client.discover_endpoints(client)
+            await client._discover_endpoints_from(client)
+        with trio.move_on_after(_QUERY_TIMEOUT_S):
             async with trio.open_nursery() as nursery:
                 for place in client.failover_endpoints():
                     if place.node_key in missing:

@@ -14,9 +14,10 @@ from collections.abc import Collection, Hashable, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from p2pledger.engine.rpc.queries import UNSUPPORTED_CODES
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer
 from p2pledger.primitives.chain.validators import Validators, max_faulty_weight
-from p2pledger.primitives.codec import Value, decode, encode
+from p2pledger.primitives.codec import Value, decode, encode_trusted
 from p2pledger.primitives.errors import PeerFault
 
 UNCONFIRMED_QUERIES: Final = frozenset(
@@ -27,6 +28,8 @@ UNCONFIRMED_QUERIES: Final = frozenset(
 """The only queries that a client accepts from one untrusted node."""
 MAX_HEIGHT_SPREAD: Final = 64
 """The most blocks between answers that agree, and so the most by which a reported height can be too low."""
+_UNSUPPORTED_PREFIXES: Final = tuple(encode_trusted((code, ()))[:-1] for code in UNSUPPORTED_CODES)
+"""The encodings of ``UNSUPPORTED_CODES`` in a batch, up to their sentences."""
 _CLOCK_STEP_MS: Final = 60_000
 """Clocks agree if they show the same minute."""
 
@@ -39,6 +42,7 @@ class Vote(NamedTuple):
     height: int
     is_current: bool
     answer: Answer | MarkedAnswer
+    is_unsupported: bool = False
 
 
 def has_honest_member(validators: Validators, node_keys: Collection[bytes]) -> bool:
@@ -72,7 +76,16 @@ def make_vote(
     if not answer.code:
         height, content = _content_of(kind, arguments, answer.result, height)
     is_current = not isinstance(answer, MarkedAnswer) or (not answer.stale and height >= min_height)
-    return Vote(node_key, encode((is_marked, answer.code, content)), height, is_current, answer)
+    encoded = encode_trusted((is_marked, answer.code, content))  # It can be nested deeper than a message may be.
+    return Vote(node_key, encoded, height, is_current, answer, _is_unsupported(kind, answer))
+
+
+def _is_unsupported(kind: str, answer: Answer | MarkedAnswer) -> bool:
+    """Return whether a node says that its release lacks a query, or any query of a batch."""
+    match kind, answer.result:
+        case "several" | "priority_reads", (_, tuple(parts)) if not answer.code:
+            return any(isinstance(part, bytes) and part.startswith(_UNSUPPORTED_PREFIXES) for part in parts)
+    return answer.code in UNSUPPORTED_CODES
 
 
 def narrow_query(kind: str, arguments: tuple[Value, ...], answer: Answer | MarkedAnswer) -> tuple[Value, ...]:

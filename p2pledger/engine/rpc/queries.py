@@ -38,6 +38,8 @@ from p2pledger.primitives.responses.queries import (
 from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest
 
+UNSUPPORTED_CODES: Final = ("unknown_view", "unknown_query")
+"""The refusals of a node whose release lacks a query. They say nothing about the ledger."""
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
 _ABRIDGED_TABLES: Final = 29, 30, 31, 32
 """CALENDARS, INSTRUCTIONS, LEGS and AFFIRMATIONS, whose newest fields a node sends only on request."""
@@ -219,7 +221,9 @@ class NodeQueries(Failover):
 
 
 def request_error(kind: str, code: str, result: tuple[Value, ...]) -> RequestFailed:
-    return RequestFailed(result[0] if result and type(result[0]) is str else f"query {kind} failed", code=code)
+    what = result[0] if result and type(result[0]) is str else f"query {kind} failed"
+    hint = "If the node runs an earlier release, upgrade it or use another" if code in UNSUPPORTED_CODES else ""
+    return RequestFailed(what, hint=hint, code=code)
 
 
 def decode_reply(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:

@@ -11,6 +11,8 @@ A *poll* works in rounds:
 3. If their answers still differ, the data changes in every block. It asks all again, at the same moment. A block takes
    longer than a message between validators, so their answers are mostly of one or two heights. Earlier votes stay.
 
+A node that lacks the query runs an earlier release. Such refusals count only if no other answer can be confirmed.
+
 Votes are weighed by the newest validator set that has been proved since the client's pin. Each witness shows its newest
 certified header before its first vote, and again each minute, so one honest witness reveals a change of the set.
 """
@@ -139,6 +141,7 @@ class _Witness:
     lock: trio.Lock = field(default_factory=trio.Lock)
     dial_due_s: float = -inf
     header_due_s: float = -inf
+    has_no_index: bool = False
 
 
 class _Poll:
@@ -152,9 +155,12 @@ class _Poll:
         self.waiting: set[bytes] = set()
         self.agreed: list[Vote] = []
         self.agreed_stale: list[Vote] = []
+        self.agreed_unsupported: list[Vote] = []
+        self._unsupporting: set[bytes] = set()
         self.failures: dict[bytes, str] = {}
+        self._erring: set[bytes] = set()
         self.error: P2PLedgerError | None = None
-        """An error of the request itself, which no validator would answer."""
+        """An error of the request itself. It has arisen with so many validators that no faulty one has caused it."""
         self._round: set[bytes] = set()
         self._round_ended = trio.Event()
         self.decided = trio.Event()
@@ -176,7 +182,13 @@ class _Poll:
         except (CannotConnect, NodeRefused, ConnectionLost, PeerFault, RequestFailed) as error:
             self.failures[node_key] = error.why or error.what
         except P2PLedgerError as error:
-            self.error = error
+            self.failures[node_key] = error.why or error.what
+            self._erring.add(node_key)
+            validators = self._trust.checkpoint.validators
+            if validators is not None and has_honest_member(validators, self._erring):
+                self.error = error
+        if self.agreed_unsupported and not (self.agreed or self._may_be_supported()):
+            self.agreed = self.agreed_unsupported
         self.waiting.remove(node_key)
         self._round.discard(node_key)
         if self.agreed or self.error:
@@ -184,14 +196,27 @@ class _Poll:
         if self.decided.is_set() or not self._round:
             self._round_ended.set()
 
+    def _may_be_supported(self) -> bool:
+        """Return whether enough validators are left that are neither unreachable nor known to lack the query."""
+        if (validators := self._trust.checkpoint.validators) is None:
+            return True
+        left = {member.key for member in validators.members} - self._unsupporting - self.failures.keys()
+        return has_honest_member(validators, left)
+
     def _count(self, vote: Vote) -> None:
         self.failures.pop(vote.node_key, None)
         if vote.is_current:
             self.voters.add(vote.node_key)
         alike = self._votes.setdefault(vote.content, {})
         alike[vote.node_key] = vote
+        if vote.is_unsupported:
+            self._unsupporting.add(vote.node_key)
         if (validators := self._trust.checkpoint.validators) is not None and not self.agreed:
-            self.agreed = find_agreement(validators, [each for each in alike.values() if each.is_current])
+            agreed = find_agreement(validators, [each for each in alike.values() if each.is_current])
+            if vote.is_unsupported:
+                self.agreed_unsupported = agreed or self.agreed_unsupported
+            else:
+                self.agreed = agreed
             if not all(each.is_current for each in alike.values()):
                 self.agreed_stale = find_agreement(validators, [*alike.values()]) or self.agreed_stale
 
@@ -248,10 +273,11 @@ class Witnesses:
                 return None
             return make_vote(node_key, kind, arguments, answer, min_height)
 
-        votes = await self._poll(ask, f"the query {arguments[0] if kind == 'view' and arguments else kind}")
+        subject = f"the query {arguments[0] if kind == 'view' and arguments else kind}"
+        votes = await self._poll(ask, subject)
         answer, height = votes[0].answer, votes[0].height
         if answer.code and any(vote.answer.result != answer.result for vote in votes):
-            answer = replace(answer, result=(f"the validators refuse the query {kind}: {answer.code}",))
+            answer = replace(answer, result=(f"the validators refuse {subject}: {answer.code}",))
         if isinstance(answer, MarkedAnswer):
             self._client.seen_height = max(self._client.seen_height, height)
         for vote in votes:
@@ -292,6 +318,11 @@ class Witnesses:
             return bool(await self._poll(ask, "an answer", is_repeated=False))
         return False
 
+    @property
+    def is_any_index_away(self) -> bool:
+        """Whether a node that was asked has neither accepted a session with its index nor said that it has none."""
+        return any(each.session is None and not each.has_no_index for each in self._witnesses.values())
+
     async def _poll(self, ask: _Ask, subject: str, *, is_repeated: bool = True) -> list[Vote]:
         poll, began_s, pause_s = _Poll(self._trust, ask), trio.current_time(), _BACKOFF_S.first
         until_s, is_disputed = began_s + CONFIRMATION_TIMEOUT_S, False
@@ -313,11 +344,11 @@ class Witnesses:
                 pause_s = _BACKOFF_S.after(pause_s)
                 if not (is_over or poll.decided.is_set()):
                     await poll.run_round(nursery, self._addresses().keys() - (set() if is_disputed else poll.voters))
-        if poll.agreed:
-            self._preferred = [vote.node_key for vote in poll.agreed]
+        if agreed := poll.agreed or poll.agreed_unsupported:
+            self._preferred = [vote.node_key for vote in agreed]
             if not self._asks_indexes:
                 self._trust.preferred, self._client._unconfirmed_reason = self._preferred, ""
-            return poll.agreed
+            return agreed
         if self._client.is_closed:
             raise self._client.connection_lost_error()
         if poll.error is not None:
@@ -413,7 +444,8 @@ class Witnesses:
                 return await self._client.open_secondary(_WitnessSession, replace(endpoint, port=port))
             except (CannotConnect, NodeRefused, RequestFailed) as error:
                 failure = error
-        pause_s = _NO_INDEX_PAUSE_S if failure.code == "no_index" else _RETRY_PAUSE_S
+        witness.has_no_index = failure.code == "no_index"
+        pause_s = _NO_INDEX_PAUSE_S if witness.has_no_index else _RETRY_PAUSE_S
         witness.dial_due_s = trio.current_time() + pause_s
         raise failure
 

@@ -69,7 +69,7 @@ class Answers:
         now_ms = time.time_ns() // 1_000_000 + self.ahead_ms
         if isinstance(client, Earlier):
             now_ms = max(client.of.time_ms, min(client.of.asked_ms, now_ms))
-        elif height := (await client.status()).final_height:
+        elif height := await client.final_height():
             now_ms = max(now_ms, Block.decode((await client.block(height)).block).header.time_ms)
         return now_ms >= calendar.cut_off_ms(calendar.moved_on(told.line.settle_day)[0])
 

@@ -52,7 +52,7 @@ _MAX_FOUND: Final = 20_000
 PATIENCE_S: Final = 10.0
 """How long to wait for the answer to a read-only request."""
 _RETRY_S: Final = 0.2
-_INDEX_AWAY: Final = ("cannot_connect", "index_behind", "no_index")
+_INDEX_AWAY: Final = ("cannot_connect", "index_behind", "no_index", "too_few_indexes")
 _T = TypeVar("_T")
 
 
