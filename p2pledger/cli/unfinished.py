@@ -11,6 +11,12 @@ therefore left by an interrupted command, however that ended. An equal command t
 A running command keeps its record to itself, and a finished one has none. So equal payments that are made one after the
 other, or side by side, are all made. A command with ``--once`` needs no record.
 
+A record also stays after a refusal that the ledger does not record, because those bytes may still settle.
+
+A command that sends anything but plain payments may undo an interrupted one, as a resumption undoes a halt. It marks
+the other records as *overtaken*, with an empty file beside each. A repeat then does not take the old success for its
+own.
+
 The folder's own lock makes listing, creating and deleting records one step each.
 """
 
@@ -36,6 +42,7 @@ if TYPE_CHECKING:
 FOLDER: Final = "unfinished"
 MAX_AGE_MS: Final = 86_400_000
 """After this time an equal command may well be the next payment of a series, so the user has to decide."""
+_OVERTAKEN: Final = ".overtaken"
 _INCIDENTAL: Final = frozenset({"directory", "node", "timeout", "as_json", "max_fee", "accept_risk", "allow_stale"})
 """The options that a user may change in a repeat."""
 
@@ -54,7 +61,7 @@ class RunningCommand:
         self._sent_count = 0
         self._tracked: Sequence[TrackedTransaction] = ()
         self.sent_ids: list[bytes] = []
-        self.is_undecided = False
+        self._is_undecided = False
         """Whether the command has reported a refusal of a transaction that may still settle."""
 
     @property
@@ -108,13 +115,36 @@ class RunningCommand:
         """Move on to the command's next transaction."""
         self._sent_count += 1
 
-    def old_record_error(self, why: str) -> InvalidInput:
-        what = "an equal command was interrupted more than a day ago, so nothing new was sent"
+    def overtake_others(self) -> None:
+        """Mark the records of the other commands, whose effects this one may undo."""
+        for folder in self._folders() if self.arguments.get("directory") is not None else ():
+            with suppress(OSError), _locked(folder):
+                for path in _list_records(folder):
+                    if path != self._path:
+                        _marker_of(path).touch()
+
+    def require_not_overtaken(self, why: str) -> None:
+        """Raise InvalidInput ``interrupted_earlier`` if a command may have undone the interrupted run's success."""
+        if self._is_taken_over and _marker_of(self._path).exists():
+            raise self.old_record_error(f"{why}, but a later command may have undone it", "before other changes")
+
+    def old_record_error(self, why: str, when: str = "more than a day ago") -> InvalidInput:
+        what = f"an equal command was interrupted {when}, so nothing new was sent"
         return InvalidInput(what, why=why, hint=self.how_to_start_anew, code="interrupted_earlier")
 
     @property
     def how_to_start_anew(self) -> str:
-        return f"For a further payment, give --once a new key, or delete {self._path}"
+        return f"For a further transaction, give --once a new key, or delete {self._path}"
+
+    def keep_refused(self, open_until: int) -> str:
+        """Keep the record of a refused transaction that may still settle. Return the explanation, if there is one."""
+        if self._outbox is None:
+            return ""
+        self._is_undecided = True
+        return (
+            f"note: the refused transaction may still settle until height {open_until}, so a repeat sends "
+            f"it again, with the same maximum fee. {self.how_to_start_anew}; both could then settle"
+        )
 
     def describe_unfinished(self) -> tuple[str, str]:
         """Return the transactions that the command has sent, and what to do next. Both are empty if there are none."""
@@ -144,16 +174,19 @@ class RunningCommand:
     def close(self, error: BaseException | None) -> None:
         """Delete the record, unless the command has ended with an error after which its outcome is unknown."""
         with self._resources:
-            if self._outbox is not None and not self.is_undecided and not (error and self._may_have_paid(error)):
+            if any(each.is_sent for each in self._tracked):
+                self.overtake_others()
+            if self._outbox is not None and not self._is_undecided and not (error and self._may_have_paid(error)):
                 with suppress(OSError), _locked(self._path.parent):
                     self._path.unlink()
+                    _marker_of(self._path).unlink(missing_ok=True)
 
     def _may_have_paid(self, error: BaseException) -> bool:
         if not isinstance(error, Exception | KeyboardInterrupt):  # The command has reported a refusal.
             return False
         if self._is_taken_over or self._sent_count:
             return True
-        if any(each.outcome is None or each.outcome.ok for each in self._tracked):
+        if any(each.outcome is None or each.outcome.ok or each.outcome.open_until for each in self._tracked):
             return True
         is_refusal = isinstance(error, InvalidInput) and error.code != "timeout"
         return self._is_untracked and not (is_refusal or getattr(error, "code", "") == "cannot_connect")
@@ -182,7 +215,7 @@ class RunningCommand:
             signed = SignedTransaction.decode(first.signed, limit_bytes=len(first.signed))
             return signed.transaction.operations == tuple(operations)
 
-        paths = sorted(folder.iterdir())
+        paths = _list_records(folder)
         digest = self._digest() if paths else ""
         for path in paths:
             try:
@@ -206,12 +239,15 @@ class RunningCommand:
         given = sorted((name, _plain(value)) for name, value in self.arguments.items() if name not in _INCIDENTAL)
         return sha256(ascii((self._name, given)).encode()).hexdigest()[:32]
 
-    @contextmanager
-    def _lock_folder(self) -> Iterator[Path]:
-        """Lock the folder of records. That of a read-only directory is in the user's state directory."""
+    def _folders(self) -> tuple[Path, Path]:
+        """Return the folder of records, and the one in the user's state directory for a read-only directory."""
         directory = Path(self.arguments["directory"]).resolve()
         state = Path(os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state"))
-        for folder in directory / FOLDER, state / "p2pledger" / FOLDER / sha256(bytes(directory)).hexdigest()[:32]:
+        return directory / FOLDER, state / "p2pledger" / FOLDER / sha256(bytes(directory)).hexdigest()[:32]
+
+    @contextmanager
+    def _lock_folder(self) -> Iterator[Path]:
+        for folder in self._folders():
             with suppress(OSError):
                 folder.mkdir(mode=0o700, parents=True)
             if folder.is_dir() and os.access(folder, os.R_OK | os.W_OK):
@@ -220,10 +256,18 @@ class RunningCommand:
                 return
         raise InvalidInput(
             "the command cannot record its transaction, so a repeat after an interruption could pay twice",
-            where=str(directory / FOLDER),
+            where=str(self._folders()[0]),
             hint="Give --once KEY, or set XDG_STATE_HOME to a folder that you can write",
             code="file_system",
         )
+
+
+def _list_records(folder: Path) -> list[Path]:
+    return sorted(path for path in folder.iterdir() if path.suffix != _OVERTAKEN)
+
+
+def _marker_of(record: Path) -> Path:
+    return record.with_name(record.name + _OVERTAKEN)
 
 
 @contextmanager

@@ -29,7 +29,7 @@ import trio
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import Client
+from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.confidential.reading import all_pools
@@ -264,9 +264,16 @@ class _Rotator:
         """Return the policies that have any of these keys."""
         proofs = self._proofs
         search = partial(client.account_keys, self._account, [*proofs, *keys - proofs.keys()], [*proofs.values()])
+        try:
+            lines = (await fetch_all_pages(search)).statement.lines
+        except RequestFailed as error:
+            if error.code == "unknown_view":
+                error.what, error.why = "the node's release cannot find the accounts that have a key", ""
+                error.hint = "Upgrade it, or remove the key from each account with 'set-policy --accept-risk'"
+            raise
         found = {
             line.account: Policy(line.threshold, tuple((each.key, each.weight) for each in line.keys), line.version)
-            for line in (await fetch_all_pages(search)).statement.lines
+            for line in lines
         }
         for account in self._named:
             found[account] = Policy.decode((await client.party(account)).policy)

@@ -42,8 +42,9 @@ async def start_indexes(cluster, count):
     """Give the first validators an index, and return their names."""
     names = [seat.name for seat in cluster.genesis.validator_set.members[:count]]
     for name in names:
+        _, port = cluster.address(name)  # An office must find the node again after a restart.
         await cluster.stop(name)
-        write_config(replace(load_config(node_directory(cluster.directory, name)), index=True))
+        write_config(replace(load_config(node_directory(cluster.directory, name)), index=True, listen_port=port))
         await cluster.restart(name)
     for name in names:
         async with connect(cluster.directory, node=name) as ledger:

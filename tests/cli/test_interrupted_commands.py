@@ -5,6 +5,7 @@ import re
 import signal
 import subprocess
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -127,7 +128,32 @@ def test_a_change_that_was_undone_since_its_interruption_is_not_reported_as_done
         limit_holders(100)
     assert limit_holders(200).code == 0
     again = limit_holders(100)
-    assert again.code != 0 or not again.values["is_repeat"], "the limit is still 200"
+    assert (again.code, again.values["code"]) == (2, "interrupted_earlier"), "the limit is still 200"
+    Path(again.talk.rpartition("delete ")[2].strip()).unlink()
+    assert limit_holders(100).values["is_repeat"] is False
+
+
+def test_a_payment_is_finished_after_other_changes(cluster, p2pledger, pay):
+    with timing_out(is_sent=True):
+        pay()
+    words = "asset", "set-holder-rules", "--by", "CSDC", "--asset", BOND, "--most-holders", 100
+    assert p2pledger(*words, "-d", cluster.directory).code == 0
+    repeat, received = pay()
+    assert (repeat.code, received, [*cluster.directory.glob("unfinished/*")]) == (0, 40, [])
+
+
+@pytest.mark.parametrize("signers", [("broker-3", "broker-1"), ("broker-1",)])
+def test_a_payment_that_lacked_a_signature_is_made_once_with_it(cluster, p2pledger, signers):
+    def pay(*names):
+        words = "tx", "raw", "transfer", "--source", "broker-1", "--target", "broker-2", "--asset", CASH, "--amount", 40
+        return p2pledger(*words, *(f"--sign={name}" for name in names), "--json", "-d", cluster.directory)
+
+    before = cluster.ledger().holdings("broker-2")[CASH]
+    refused, again, signed = pay("broker-3"), pay("broker-3"), pay(*signers)
+    assert (refused.values["reason"], "may still settle" in refused.talk) == ("unauthorised", True)
+    assert (again.code, again.values["id"]) == (1, refused.values["id"])
+    assert (signed.code, signed.values["id"] == refused.values["id"]) == (0, signers[0] == "broker-3")
+    assert cluster.ledger().holdings("broker-2")[CASH] == before + 40
 
 
 def test_the_replacement_of_an_expired_transaction_survives_a_second_interruption(cluster, pay):

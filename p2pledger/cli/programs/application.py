@@ -87,6 +87,8 @@ def call(
         given = await _parse_arguments(ledger, "transaction", method, arguments)
         result = await ledger.call(method, by=by, pay=amounts, once=once, timeout_s=sending.timeout, **given)
         outcome = result.outcome
+        if outcome.is_repeat:
+            current_command().require_not_overtaken(f"its transaction {outcome.id.hex()} has settled")
         if sending.as_json:
             about = {"id": outcome.id.hex(), "height": outcome.height, "is_repeat": outcome.is_repeat}
             emit("p2pledger.application.call/1", {**about, "value": value_to_json(result.value)})

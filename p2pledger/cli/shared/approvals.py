@@ -75,7 +75,10 @@ def request_approval(
                 return first
             raise
 
-    report_request(with_queue(remote, node, timeout_s, prepare), as_json)
+    request = with_queue(remote, node, timeout_s, prepare)
+    if request.status == "executed":
+        current_command().require_not_overtaken(f"its request {request.id.hex()} was executed")
+    report_request(request, as_json)
 
 
 def report_request(request: ApprovalRequest, as_json: bool) -> None:

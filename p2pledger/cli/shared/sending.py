@@ -137,6 +137,8 @@ class Ending:
     """Sentences that name the brokers which hold what a customer lacks."""
     labels: Mapping[bytes, str] = field(default_factory=dict)
     """The labels of the accounts and securities in the rule and the shortfalls."""
+    has_settled_now: bool = False
+    """Whether it took this repeat to settle the earlier command's transaction."""
 
     @classmethod
     def of_repeat(cls, first: Outcome) -> Ending:
@@ -177,8 +179,9 @@ class Ending:
         from p2pledger.primitives.responses.labels import label_assets
 
         good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
+        repeat = "the earlier transaction has settled now" if self.has_settled_now else "nothing new was done"
         told = f"{self.id.hex()}  " + (
-            "(a repeat: nothing new was done)" if self.first else f"valid until height {self.valid_until}"
+            f"(a repeat: {repeat})" if self.first else f"valid until height {self.valid_until}"
         )
         if self.code == 0:
             print(f"{good} at height {self.height}  {told}")
@@ -245,9 +248,10 @@ async def finish(
 ) -> Ending:
     """Sign and send a transaction and wait until it is final, or only simulate it. Errors say how to look it up.
 
-    If an equal command was interrupted, its transaction is finished instead.
+    If an equal command has left a transaction undecided, that one is finished instead.
     """
-    if not simulate and (earlier := await _finish_interrupted(client, transaction.operations)):
+    keypairs = list(keypairs)
+    if not simulate and (earlier := await _finish_interrupted(client, transaction, keypairs)):
         return earlier
     data = transaction.sign(keypairs)
     if not simulate:
@@ -255,39 +259,61 @@ async def finish(
     return await ended(client, transaction, data, simulate=simulate, timeout_s=timeout_s)
 
 
-async def _finish_interrupted(client: Client, operations: Sequence[Operation] = ()) -> Ending | None:
-    """Return the outcome of an interrupted equal command, unless there is none or it can never take effect."""
+async def _finish_interrupted(
+    client: Client, new: Transaction | None = None, keypairs: Sequence[Keypair] = ()
+) -> Ending | None:
+    """Return the outcome of an equal command's undecided transaction, unless there is none or it cannot take effect.
+
+    ``new`` is the transaction that this run would send, and ``keypairs`` would sign it.
+    """
+    from p2pledger.client.api.outbox import digest_of
     from p2pledger.primitives.chain.transactions import SignedTransaction
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.text.dates import time_text
 
     command = current_command()
-    if not (data := command.find_interrupted(operations)):
+    if not (data := command.find_interrupted(new.operations if new else ())):
         return None
     body = SignedTransaction.decode(data, limit_bytes=len(data)).transaction
     if body.network_id != client.genesis.network_id:
         return None
-    say(f"an equal command was interrupted: finding out what became of its transaction {body.id.hex()}")
+    say(f"an equal command has left its transaction {body.id.hex()} undecided: finding out what became of it")
+    if new and new.fee_payer == body.fee_payer and digest_of(new.operations) == digest_of(body.operations):
+        data = body.sign(keypairs)  # The keys may have changed. The ID does not cover the signatures.
     try:
+        with _naming_in_errors(body):
+            height_before = await client.final_height()
         first = await _submit(client, body, data, command.arguments.get("timeout", 60.0))
     except P2PLedgerError as error:
         error.hint = ". ".join(filter(None, (error.hint, command.how_to_start_anew)))
         raise
-    if first.ok and first.time_ms < client.signing_clock.now_ms() - MAX_AGE_MS:
-        raise command.old_record_error(f"its transaction {first.id.hex()} settled at {time_text(first.time_ms)}")
     if first.ok:
+        settled = f"its transaction {first.id.hex()} settled at {time_text(first.time_ms)}"
+        if first.time_ms < client.signing_clock.now_ms() - MAX_AGE_MS:
+            raise command.old_record_error(settled)
+        if first.height <= height_before and not _is_plain_payment(body):
+            command.require_not_overtaken(settled)
         command.advance()
-        return Ending.of_repeat(replace(first, is_repeat=True))
-    if first.open_until:
-        command.is_undecided = True
-        say(f"another node may still settle it, so a repeat sends it again. {command.how_to_start_anew}")
-        return Ending(first.id, body.valid_until, first.height, first.code, first.operation, first.rule)
+        return replace(Ending.of_repeat(replace(first, is_repeat=True)), has_settled_now=first.height > height_before)
+    has_other_signer = first.code == Reason.UNAUTHORISED and new is not None and new.fee_payer != body.fee_payer
+    if first.open_until and not has_other_signer:
+        return await _describe(client, body, first)
     say(f"it had no effect: {Reason(first.code).title}")
     return None
 
 
+def _is_plain_payment(transaction: Transaction) -> bool:
+    """Return whether a transaction only transfers assets, so that it neither undoes a change nor can be undone."""
+    from p2pledger.primitives.chain.transactions import Pay, Transfer
+
+    return all(isinstance(each, Transfer | Pay) for each in transaction.operations)
+
+
 async def _submit(client: Client, transaction: Transaction, data: bytes, timeout_s: float) -> Outcome:
-    current_command().sent_ids.append(transaction.id)
+    command = current_command()
+    command.sent_ids.append(transaction.id)
+    if not _is_plain_payment(transaction):
+        command.overtake_others()
     with _naming_in_errors(transaction):
         return (await client.submit_and_wait([data], timeout_s=timeout_s))[0]
 
@@ -314,10 +340,7 @@ async def ended(
     import time
 
     from p2pledger.client.api.idempotency import find_first_of_refused
-    from p2pledger.client.api.labels import fetch_refusal_labels
     from p2pledger.engine.rpc.failover import read_with_retry
-    from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
-    from p2pledger.primitives.schema.forms import operation_name
 
     begun = time.monotonic()
     found: Outcome | SimulationAnswer
@@ -332,7 +355,21 @@ async def ended(
                 firsts = await read_with_retry([client], lambda: find_first_of_refused(client, sent), timeout_s)
             if firsts:
                 return _report_repeat(client, firsts[found.id])
-    seconds = 0.0 if simulate else time.monotonic() - begun
+    return await _describe(client, transaction, found, 0.0 if simulate else time.monotonic() - begun)
+
+
+async def _describe(
+    client: Client, transaction: Transaction, found: Outcome | SimulationAnswer, seconds: float = 0.0
+) -> Ending:
+    """Return an outcome with its explanations. Keep the command's record if the transaction may still settle."""
+    from p2pledger.client.api.labels import fetch_refusal_labels
+    from p2pledger.client.api.outcomes import Outcome
+    from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
+    from p2pledger.primitives.schema.forms import operation_name
+
+    simulate = not isinstance(found, Outcome)
+    if isinstance(found, Outcome) and found.open_until and (note := current_command().keep_refused(found.open_until)):
+        say(note)
     at = found.operation
     refused = "" if at == WHOLE_TRANSACTION else operation_name(type(transaction.operations[at]))
     rule = refusing_rule_name(found.code, found.rule, refused)

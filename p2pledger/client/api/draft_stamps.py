@@ -92,7 +92,7 @@ async def require_single_route(client: Client, draft: Draft, route: Route) -> No
             if route != "request":
                 await _require_not_requested(client, draft, account)
         except RequestFailed as error:
-            if error.code not in ("not_entitled", "unknown_view"):
+            if error.code != "not_entitled":
                 raise
 
 

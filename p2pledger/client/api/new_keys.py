@@ -115,7 +115,12 @@ async def _find_other_accounts(client: Queries, party: bytes, keys: set[bytes]) 
     try:
         lines = (await fetch_all_pages(partial(client.account_keys, party))).statement.lines if keys else ()
     except RequestFailed as error:
-        if error.code != "not_entitled":  # Somebody else writes the draft, for a signer who cannot connect.
+        if error.code == "unknown_view":
+            confirm_risk(
+                "the node's release cannot check whether a removed key still signs for the party's other accounts",
+                "Upgrade the node, or check the policies of those accounts yourself",
+            )
+        elif error.code != "not_entitled":  # Somebody else writes the draft, for a signer who cannot connect.
             raise
         return []
     return [line.account for line in lines if line.account != party and any(each.key in keys for each in line.keys)]

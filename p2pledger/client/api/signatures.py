@@ -41,8 +41,7 @@ class SignatureCalls(LedgerBase):
         Raises InvalidInput ``wrong_network``, ``expired``, ``unstamped_draft``, or ``no_key`` if it requires none of
         them.
         """
-        status = await self._read_with_retry(self.client.status)
-        draft.check(self.client.genesis.network_id, status.final_height)
+        draft.check(self.client.genesis.network_id, await self._read_with_retry(self.client.final_height))
         await self._read_with_retry(lambda: require_usable(self.client, draft, "file"))
         self._resolver.read_key_files()
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
