@@ -39,9 +39,9 @@ class Network:
     def __post_init__(self):
         self.address, self.genesis = self.cluster.address(NODE), self.cluster.genesis
 
-    def run(self, *words):
+    def run(self, *words, code=0):
         done = self.command(*words)
-        assert done.code == 0, done.talk
+        assert done.code == code, done.talk
         return done
 
     def do(self, operation, **fields):

@@ -303,7 +303,7 @@ def test_an_import_and_an_iso_20022_message_name_the_true_counterparty(network, 
         return [len(each.statement.lines) for each in lists]
 
     (bobs, _), wire.lies[network.liar] = count_drafts(), theft(network)
-    network.run("import", write_trade(network, tmp_path / "trade.csv", "Bob"), "-d", network.office)
+    network.run("import", write_trade(network, tmp_path / "trade.csv", "Bob"), "-d", network.office, code=1)
     assert count_drafts() == [bobs + 1, 0]
     done = send_message(network, tmp_path / "message.xml", "Robert and Sons", BOB_LEI)
     network.admin.read_barrier()

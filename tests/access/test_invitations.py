@@ -88,11 +88,11 @@ def test_an_invitation_holds_no_secret_and_outlasts_the_replay_window(tmp_path, 
         market.healthy("CSD")
         parties = write_parties(tmp_path, "Ida", market.init("Ida", "--kind", "client")["member_key"], "CSD")
         assert not market.at("CSD", "import", parties, "--dry-run")["invitations"]
-        file = market.at("CSD", "import", parties)["invitations"]["Ida"]
+        file = market.tried("CSD", "import", parties, "--json").values["invitations"]["Ida"]
         with sync.connect(tmp_path / "CSD") as ledger:
             for _ in range(20):
                 ledger.do("open", opener="CSD", policy=f"1 of {Keypair.generate().public_key.hex()}").check()
-        assert market.at("CSD", "import", parties)["invitations"] == {"Ida": file}
+        assert market.tried("CSD", "import", parties, "--json").values["invitations"] == {"Ida": file}
         joins = [market.tried("Ida", "node", "join", file, "--json") for _ in range(2)]
         assert [each.values["registration"] for each in joins] == ["complete"] * 2
         assert market.at("Ida", "holdings", "Ida")["holdings"] == []

@@ -48,7 +48,7 @@ def imitated(network):
 
 def test_an_import_does_not_read_digits_as_a_name_in_full_width(network, imitated, tmp_path):
     file = write_trade(network, tmp_path / "wide.csv", imitated[0].account.hex())
-    network.run("import", file, "-d", network.office)
+    network.run("import", file, "-d", network.office, code=1)
     assert drafts_for(network, *imitated) == [1, 0]
 
 
@@ -63,7 +63,7 @@ def test_an_import_takes_the_digits_of_a_party_that_is_named_like_a_node(network
     monkeypatch.setattr(importing, "PartialMarket", importing.Market)  # As for a file with many names.
     party = network.register("node Capital")
     file = write_trade(network, tmp_path / "capital.csv", party.account.hex())
-    network.run("import", file, "-d", network.office)
+    network.run("import", file, "-d", network.office, code=1)
     assert drafts_for(network, party) == [1]
 
 
@@ -71,7 +71,7 @@ def test_an_import_reads_the_digits_of_an_account_as_that_account(network, tmp_p
     file = write_trade(network, tmp_path / "digits.csv", network.bob.account.hex())
     parties = network.bob.account, network.imitator.account
     bobs, _ = (len(network.admin.client.posted_drafts(each).statement.lines) for each in parties)
-    network.run("import", file, "--node", NODE, "-d", network.office)
+    network.run("import", file, "--node", NODE, "-d", network.office, code=1)
     assert [len(network.admin.client.posted_drafts(each).statement.lines) for each in parties] == [bobs + 1, 0]
 
 

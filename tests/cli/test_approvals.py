@@ -201,7 +201,9 @@ def test_clerks_of_an_institution_have_client_directories(tmp_path):
             market.at(name, "node", "join", market.network)
         keys = [KeyFile.load(tmp_path / x / "keys" / f"{x}.json").keypair.checked_public_key for x in ("ann", "ben")]
         market.healthy("A")
-        market.at("A", "account", "set-policy", "--account", "A", "--policy", f"2 of {', '.join(keys)}")
+        market.at(
+            "A", "account", "set-policy", "--account", "A", "--policy", f"2 of {', '.join(keys)}", "--accept-risk"
+        )
         request = market.at("ann", "account", "open", "--opener", "A", "--policy", "1 of ann", "--for-approval")
         assert market.at("ben", "account", "approval", "approve", request["id"])["status"] == "executed"
 
@@ -234,7 +236,7 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     prices = re.findall(r"price (\S+) a unit", ledger.approvals(SELLER)[0].text())
     assert prices == ["15.00", "15.50"]
     late = "C,4,80,cancel", "F,32,1100,,D"
-    assert load(*late)["tables"]["trades"]["waiting"] == 1
+    assert load(*late, code=1)["tables"]["trades"]["waiting"] == 1
     load(*morning)  # A repeat leaves the queued corrections alone.
     assert approve() == 3
     for count in (1, 0):

@@ -92,7 +92,8 @@ def test_an_empty_key_is_refused(cluster, run):
     ):
         with pytest.raises(InvalidInput, match="key is empty"):
             call()
-    assert "empty_key" in str(run(f"tx transfer broker-1 broker-2 {CASH} 1 --once", "", code=2))
+    for blank in "", " \t":
+        assert "empty_key" in str(run(f"tx transfer broker-1 broker-2 {CASH} 1 --once", blank, code=2))
     assert ledger.holdings("broker-2") == before
 
 

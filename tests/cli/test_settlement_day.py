@@ -70,7 +70,16 @@ def open_market(market):
                 ledger.market.open_sub_account(account=firm, customer=customer.partition("/")[2]).check()
                 for asset, units in OPENING.items():
                     ledger.do("transfer", source=firm, target=customer, asset=f"{asset}@CSD", amount=units).check()
-    market.at("Alder", "account", "set-policy", "--account", "Alder", "--policy", "2 of ann/card.toml, ben/card.toml")
+    market.at(
+        "Alder",
+        "account",
+        "set-policy",
+        "--account",
+        "Alder",
+        "--policy",
+        "2 of ann/card.toml, ben/card.toml",
+        "--accept-risk",
+    )
 
 
 def write(name, *lines):
@@ -221,6 +230,9 @@ def test_each_agreed_trade_of_two_blotters_settles_once(tmp_path, monkeypatch):
         assert assert_statements_follow_files(market, today, is_covered=True) == TRADES - 5
         report = load_file("ann", "Alder")
         assert report["trades"] == {"settled": TRADES - 5, "pending": 3, "cancelled": 1}
-        assert [(x["kind"], x["reference"]) for x in report["discrepancies"]] == [("cancelled", "A-5")]
+        assert [(x["kind"], x["reference"]) for x in report["discrepancies"]] == [
+            ("cancelled", "A-5"),
+            *(("mismatched", f"A-{number}") for number in disputed),
+        ]
         market.stop("CSD")
     assert_keys_are_private(tmp_path, ("CSD", "Alder", "Birch", "ann", "ben"))

@@ -38,7 +38,9 @@ def test_the_second_clerk_sees_the_question_and_the_first_clerk(cluster, run, tm
     policy = f"2 of {tmp_path}/Ann.toml, {tmp_path}/Ben.toml"
     assert (
         "for ever: Ann, Ben"
-        in run("account", "set-policy", "--account", "broker-1", "--policy", policy, "--publish-names").talk
+        in run(
+            "account", "set-policy", "--account", "broker-1", "--policy", policy, "--publish-names", "--accept-risk"
+        ).talk
     )
     terms = {"assets": BOND, "record_day": time.strftime("%F", time.gmtime(time.time() + 600)), "closes_ms": "9d"}
     vote = cluster.ledger().do("call_vote", by="CCDC", question="Extend the maturity?", **terms).check().made

@@ -185,7 +185,15 @@ def _signature(founding: FoundingFile, directory: Path) -> tuple[Path, bytes]:
 
 
 def _risks(founding: FoundingFile) -> list[str]:
-    return founding.risk_warnings(time.time_ns() // 1_000_000)
+    from p2pledger.primitives.chain.activation import NEWEST_RULES
+
+    risks = founding.risk_warnings(time.time_ns() // 1_000_000)
+    if founding.rules < NEWEST_RULES:
+        risks.append(
+            f"rules version {founding.rules} has faults that version {NEWEST_RULES} corrects "
+            "(see 'p2pledger docs upgrading')"
+        )
+    return risks
 
 
 def _access(founding: FoundingFile) -> list[AccessSetting]:

@@ -108,8 +108,8 @@ def import_files(
 
     Every row is checked first, and nothing is sent if one is bad (exit code 2). A row enters once: after a crash, run
     the same command again. Rows that others must sign become drafts. At the end the holdings are reconciled with the
-    files. Loading a file again lists where it differs from the ledger. A break, a difference or a refusal gives exit
-    code 1.
+    files. Loading a file again lists where it differs from the ledger. A difference, a refusal, or a row that waits
+    for another party's signature gives exit code 1.
 
     \b
     Examples: p2pledger import --sample market.xlsx
@@ -185,8 +185,15 @@ def import_files(
         say(f"drafted {draft}: " + ("it needs no change" if is_ready else f"{step}, and run this command again"))
     elif not mapping and (has_unknown or any(each.missing for each in report.sheets)):
         say("--dry-run --mapping NEW.toml drafts a mapping for the headers and names that are not known")
-    if not report.ok:
+    if not report.ok or _must_run_again(report):
         raise SystemExit(ExitCode.FAILED if report.is_valid else ExitCode.USAGE)
+
+
+def _must_run_again(report: Report) -> bool:
+    """Return whether rows wait for other parties or a later run. A clerk's request is all that her import can do."""
+    tables = report.tables.values()
+    has_drafts = any(each.drafted for each in tables) and bool(report.drafts or not report.approvals)
+    return not report.is_dry_run and (has_drafts or any(each.waiting for each in tables))
 
 
 def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
@@ -341,7 +348,9 @@ def _print(report: Report) -> None:
         compared = compared if report.reconciled else "no holding was compared"
         if left := sum(each.drafted + each.waiting + each.failed for each in report.tables.values()):
             others = "the others show no break" if report.reconciled else compared
-            compared = f"NOT COMPLETE: the ledger lacks {counted(left, 'row')}; {others}"
+            is_requested = report.ok and not _must_run_again(report)
+            state = "colleagues have yet to approve" if is_requested else "NOT COMPLETE: the ledger lacks"
+            compared = f"{state} {counted(left, 'row')}; {others}"
         print(compared + hidden)
 
 

@@ -27,8 +27,8 @@ NO_KEY: Final[str] = _NoKey()
 
 
 def require_key(key: object) -> None:
-    """Raise InvalidInput ``empty_key`` for an empty idempotency key, which usually comes from an unset variable."""
-    if isinstance(key, str) and not key and not isinstance(key, _NoKey):
+    """Raise InvalidInput ``empty_key`` for a blank idempotency key, which usually comes from an unset variable."""
+    if isinstance(key, str) and not key.strip() and not isinstance(key, _NoKey):
         hint = "Give a key, such as the invoice's number, or leave it out"
         raise InvalidInput("the idempotency key is empty", why="a repeat would pay again", hint=hint, code="empty_key")
 

@@ -149,7 +149,7 @@ class Correction:
 class Discrepancy:
     """A difference between a firm's file and its trades on the ledger.
 
-    ``kind`` is ``changed``, ``conflicting``, ``rejected``, ``cancelling`` or ``cancelled`` for a row.
+    ``kind`` is ``changed``, ``conflicting``, ``mismatched``, ``rejected``, ``cancelling`` or ``cancelled`` for a row.
     It is ``missing`` for a trade of the file's days that has no row, and ``row`` is then 0.
     """
 

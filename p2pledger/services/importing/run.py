@@ -33,6 +33,7 @@ from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PEN
 from p2pledger.services.importing.invitations import write_invitations
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, PartialMarket, Position
+from p2pledger.services.importing.mismatches import note_mismatches
 from p2pledger.services.importing.reading import Files, stage
 from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Discrepancy, Problem, Report, group_problems
 from p2pledger.services.importing.sending import Sender
@@ -229,7 +230,14 @@ class _Run:
         if isinstance(self._sender, ApprovalSender):
             await self._sender.finish(is_correcting=self._is_correcting)
         self._warn(*await trades.pairing.warnings(), *filter(None, [self._sender.rehearsal.warning]))
-        return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
+        if not self._sender.is_dry_run:
+            return await self._reconcile(opening)
+        await self._note_mismatches()
+        return self._report(is_valid=True)
+
+    async def _note_mismatches(self) -> None:
+        if self._trades.has_sides:
+            await note_mismatches(self._market, self._staging)
 
     def _warn(self, *warnings: str) -> None:
         self._warnings += warnings
@@ -260,6 +268,7 @@ class _Run:
         market = self._market
         self._progress("reconciling", 0, 0)
         held = await self._steady(self._trades.refresh)
+        await self._note_mismatches()
         moved, entered = await self._trades.moved(), self._holdings.stated(*_ON_LEDGER)
         stated = self._holdings.stated(*_STATED).keys()
         holders, places = (

@@ -14,6 +14,8 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.cli.usage import narrowed
+from p2pledger.client.access.founding import FoundingFile
+from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.cli.commands import Done, environment
 from tests.polling import wait_until
 
@@ -64,7 +66,9 @@ class Market:
         ok("genesis", "draft", self.founding, *(self.home / name / "card.toml" for name in names), "--name", "m", *more)
 
     def sign(self, name: str, file: Path | None = None) -> Path:
-        self.at(name, "genesis", "sign", file or self.founding, "--out", out := self.home / f"{name}.signature")
+        file, out = file or self.founding, self.home / f"{name}.signature"
+        is_older = FoundingFile.load(file).rules < NEWEST_RULES
+        self.at(name, "genesis", "sign", file, "--out", out, *["--accept-risk"] * is_older)
         return out
 
     def found(self, names: list[str], *more: object) -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from p2pledger.client.access.founding import FoundingFile
+from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.cluster.institutions.market import Market, p2pledger
 from tests.polling import wait_until
 
@@ -19,6 +20,16 @@ def test_a_genesis_that_could_halt_needs_confirmation(market: Market, setting: s
     sign = ("genesis", "sign", market.founding, "--out", market.home / "A.signature")
     assert market.tried("A", *sign).code == 2
     assert "warning" in market.tried("A", *sign, "--accept-risk").talk
+
+
+def test_signing_older_rules_needs_confirmation(market: Market) -> None:
+    market.init("A", "--role", "bank")
+    market.draft(["A"], "--access", "open")
+    market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 8"))
+    assert "warning: rules version 8 has faults" in p2pledger("genesis", "show", market.founding).talk
+    sign = ("genesis", "sign", market.founding, "--out", out := market.home / "A.signature")
+    assert (market.tried("A", *sign, "--json").values["code"], out.exists()) == ("risk_not_accepted", False)
+    assert (market.tried("A", *sign, "--accept-risk").code, out.exists()) == (0, True)
 
 
 @pytest.mark.parametrize(("options", "expected"), [((), 1), (("--set", "voted_powers=0"), 0)])

@@ -1,6 +1,7 @@
 """Two firms with their own directories and blotters."""
 
 from contextlib import nullcontext
+from dataclasses import replace
 from datetime import timedelta
 
 from p2pledger import InvalidInput, Refused, sync
@@ -30,12 +31,14 @@ class Firms:
         (path := self.folder / f"{party}.csv").write_text("\n".join([header, *lines]))
         return path
 
-    def load(self, party, *rows, own_side=True, account="", other="", place="", **options):
+    def load(self, party, *rows, own_side=True, account="", other="", place="", with_mismatches=False, **options):
+        """Import a file. Most callers build trade breaks on purpose, so only ``with_mismatches`` lists those."""
         has_both_keys = self.homes[party] == self.cluster.directory
         path = self.file(party, *rows, account=account, other=other, own_side=own_side or has_both_keys)
         format = Format(defaults={"place_of_trade": place} if place else {})
         with booking_both_sides() if has_both_keys and not own_side else nullcontext():
-            return import_market_sync(path, self.homes[party], format=format, **options)
+            report = import_market_sync(path, self.homes[party], format=format, **options)
+        return report if with_mismatches else without_mismatches(report)
 
     def sign_tasks(self, party, *, separate=False):
         """Sign every draft that waits for a party, without reading it. Return the codes of the refusals."""
@@ -64,6 +67,12 @@ class Firms:
         self.cluster.advance(timedelta(days))
         self.cluster.ledger().transfer(BUYER, SELLER, "CNY@ICBC", "0.01").check()
         return self.cluster.ledger().holdings(BUYER)[BOND] - self.opening
+
+
+def without_mismatches(report):
+    others = tuple(each for each in report.discrepancies if each.kind != "mismatched")
+    count = report.discrepancy_count - len(report.discrepancies) + len(others)
+    return replace(report, discrepancies=others, discrepancy_count=count)
 
 
 def entered(report):

@@ -7,7 +7,7 @@ import pytest
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.services.importing import Format, import_market_sync, read_rows
 from tests.cli.conftest import p2pledger as p2pledger
-from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
+from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered, without_mismatches
 from tests.services.importing.imports import TODAY, booking_both_sides, started
 
 VENUE = "VENUE-A"
@@ -33,7 +33,7 @@ class Market(Firms):
     def run(self, path, party=SELLER, format=Format(own_side=True), **options):  # noqa: B008
         """Import a file, after a dry run that must give the same answers."""
         dry, real = (
-            import_market_sync(path, self.homes[party], format=format, dry_run=is_dry, **options)
+            without_mismatches(import_market_sync(path, self.homes[party], format=format, dry_run=is_dry, **options))
             for is_dry in (True, False)
         )
         for field in ("paired", "discrepancies", "problems", "warnings", "tables"):

@@ -126,3 +126,26 @@ def test_a_row_from_before_a_split_states_the_old_units(firms):
     for party, row in ((SELLER, "A,7,70"), (BUYER, "1,7,70")):
         report = firms.load(party, row)
         assert (entered(report), report.discrepancies) == (0, ())
+
+
+def test_a_row_in_a_break_fails_the_import_and_a_waiting_side_does_not(firms, p2pledger):
+    def load(party, *rows, options=()):
+        done = p2pledger("import", firms.file(party, *rows), "-d", firms.homes[party], "--json", *options)
+        return done.code, [(each["kind"], each["reference"], each["row"]) for each in done.values["discrepancies"]]
+
+    assert load(SELLER, "S-1,10,985.00") == (0, [])
+    for options in (), (), ("--dry-run",):
+        assert load(BUYER, "B-1,10,985.01", options=options) == (1, [("mismatched", "B-1", 2)])
+    [found] = firms.load(SELLER, "S-1,10,985.00", with_mismatches=True).discrepancies
+    assert found.detail == "the counterparty's B-1 has amounts 985.01, not 985.00"
+    assert load(BUYER, "B-1,10,985.00", options=("--correct",)) == (0, [])
+    assert firms.delivered() == 10
+
+
+def test_an_import_that_must_run_again_fails(firms, p2pledger):
+    words = "import", firms.file(SELLER, "T-1,3,30", own_side=False), "-d", firms.homes[SELLER]
+    assert p2pledger(*words, "--dry-run").code == 0
+    done = p2pledger(*words)
+    assert (done.code, "NOT COMPLETE" in done.data) == (1, True)
+    assert firms.sign_tasks(BUYER) == []
+    assert p2pledger(*words).code == 0

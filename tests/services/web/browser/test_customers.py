@@ -60,7 +60,9 @@ def enter_open_trades(day):
     def load(reader, *rows):
         party, path = READERS[reader], day.market.home / "more.csv"
         path.write_text("\n".join([HEADER, *(f"{name},{today},{today},{terms},EUR" for name, terms in rows)]))
-        return list(day.market.at(reader, "import", path, "--party", party, "--own-side")["approvals"])
+        report = day.market.tried(reader, "import", path, "--party", party, "--own-side", "--json").values
+        assert not report["problems"]
+        return list(report["approvals"])
 
     sale, purchase = "Alder/Carla,Birch", "Alder,Birch/Dan"
     [request] = load("ben", ("A-2", f"{sale},{SHARE},900,900"), ("A-3", f"{sale},{BOND},5,495"))
