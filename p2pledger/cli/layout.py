@@ -111,6 +111,7 @@ _MARKET: Final = _group(
     "market",
     "Calendars, venues, offers, limits, penalties and debts.",
     _group("calendar", "Set business days and cut-off times."),
+    Entry("terms", "Show the terms in force of a calendar, rule or other record.", "trading.terms:terms"),
     _group(
         "venue",
         "Bring in trading venues, test them, and report their instructions.",
@@ -571,6 +572,12 @@ AFTER_REFUSAL: Final = {
     "bad_recovery": "'p2pledger account recovery show' shows the guardians and any pending recovery",
     "second_approver": "Name two parties of role regulator, who both sign",
     "identifier_used": "It was entered before, so do not send it again",
+    "terms_differ": (
+        "'p2pledger market terms OPERATION FIELD=VALUE' shows the terms that an amendment replaces. Check the present "
+        "terms, and repeat the command"
+    ),
+    "already_done": "Do not pay again: 'p2pledger tx show' shows the first transaction, which the rule names",
+    "bad_description": "If the rule names the status, first suspend the asset with 'p2pledger asset set-status'",
     "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
     "bad_isin": "Check it for a typing error. 'p2pledger captable isin' generates one for a private company",
     "no_share_class": "The issuer makes a security a share class with 'p2pledger captable class'",
@@ -596,7 +603,8 @@ AFTER_REFUSAL: Final = {
 AFTER_USED_IDENTIFIER: Final = {
     "instruct": (
         "It was entered before, so do not send it again. 'p2pledger instruction correct' changes an unmatched "
-        "instruction. Only a further trade gets a new --own-reference or --reference"
+        "instruction. Only a further trade, or one that replaces a cancelled side, gets a new --own-reference or "
+        "--reference"
     ),
     "enter_trading_order": "It was entered before, so do not send it again. A further order needs a new --reference",
     "publish_value": "'p2pledger market correct-value' changes a published value (rules version 7)",

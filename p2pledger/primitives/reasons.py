@@ -169,7 +169,7 @@ class Reason(IntEnum):
     BAD_FAIL_RULES = 231, "The market's rules for settlement fails are missing or not valid."
     UNKNOWN_DRAFT = 232, "There is no such draft, or it does not concern this account."
     BAD_DRAFT = 233, "The draft's operations or deadline are not valid, or there are too many drafts."
-    DRAFT_ENDED = 234, "The draft was executed or declined, or its deadline has passed."
+    DRAFT_ENDED = 234, "The draft has ended or is void, so this transaction did nothing."
     LAST_SIGNATURE = (
         235,
         "All other accounts have signed the draft: the last account must execute it instead of signing.",

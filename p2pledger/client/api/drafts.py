@@ -284,7 +284,7 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
             rows.append(("drafted", time_text(operation.made_ms)))
             continue
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
-        rows += [(f"   {field}", said) for field, said in _field_rows(_display_fields(operation, names))]
+        rows += [(f"   {field}", said) for field, said in field_rows(_display_fields(operation, names))]
     return rows
 
 
@@ -356,7 +356,7 @@ def _read_keyed_rows(fields: Fields, name: str) -> list[tuple[bytes, Fields]]:
     return list(zip(keys, rows, strict=True))
 
 
-def _field_rows(plain: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def field_rows(plain: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield a label and a text for each field, and for each item of a list."""
     for field, value in plain.items():
         if isinstance(value, list):

@@ -45,6 +45,7 @@ _FILLED_FROM_RECORDS: Final = frozenset(
         "cast_ballot",
         "correct_instruction",
         "exercise_first_refusal",
+        "fund_action",
         "reveal_secret",
         "subscribe",
         "tag_along",
@@ -309,11 +310,30 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
             terms = _with_counterparty(terms, names, fields["counterparty"])
             return {**fields, "legs": correction_fields(terms)["legs"]}
         return fields
+    if operation == "fund_action":
+        await _require_unfunded(client, fields.get("action"))
+        return fields
     fields = await _add_sale_asset(client, operation, fields)
     if operation == "reveal_secret":
         await require_reveal_due(client, names, fields)
     fields = await infer_voter_fields(client, names, operation, fields)
     return await convert_quantities(client, operation, fields)
+
+
+async def _require_unfunded(client: Queries, action: object) -> None:
+    """Refuse to fund a payment whose recorded holders are already provided for."""
+    from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.text.amounts import amount_text
+
+    digits = action.hex() if isinstance(action, bytes) else action
+    if not isinstance(digits, str) or not is_full_id(digits):
+        return
+    for found in (await _find_prefix_matches(client, "action", digits))[0]:
+        for line in (await client.actions(asset_id(found.detail))).statement.lines if found.detail else ():
+            if line.action == found.id and line.status == "recorded" and 0 < line.due <= line.paid_in:
+                due, paid_in = (amount_text(each, line.money_decimals) for each in (line.due, line.paid_in))
+                what, why = "the action is fully funded", f"{due} are due, and {paid_in} are paid in"
+                raise InvalidInput(what, why=why, hint="Nothing was sent, and nothing is needed", code="already_funded")
 
 
 def _with_counterparty(terms: InstructionTerms, names: Names, who: str) -> InstructionTerms:

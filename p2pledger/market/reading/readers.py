@@ -377,10 +377,9 @@ class Reader:
         if self.is_guest:
             name = self.name or self.key.hex()[:16]
             return NotEntitled(f"{name} may not read {what}. A party that is not a member reads only its own business")
-        keepers = ", ".join(map(self._called, keepers_of(self._books)))
         sentence = (
             f"{self.name or self.key.hex()[:16]} may not read {what}. In this closed network members read only their "
-            f"own data. An owner can pass on a proof, and the register keepers ({keepers}) can open the network"
+            "own data. An owner can pass on a proof"
         )
         if not self.parties():
             sentence += ". A regulator or auditor must connect under the name of its party"

@@ -524,6 +524,12 @@ def _parse_policy(field: Field, plain: PlainValue, names: Names) -> Policy:
                 error.why = f"{name[:80]!r} is neither a public key nor the name of a key file here"
             raise error
         keys.append((key, int(weight or 1)))
+    total_weight = sum(weight for _, weight in keys)
+    if len(dict(keys)) < len(keys):
+        raise InvalidInput("this policy is not valid", why="it lists a key twice", code="bad_policy")
+    if int(found[1]) > total_weight:
+        why = f"it needs {found[1]} signatures, but its keys give only {total_weight}"
+        raise InvalidInput("this policy is not valid", why=why, code="bad_policy")
     try:
         return Policy.decode((int(found[1]), tuple(sorted(keys)), int(found[3] or 1)))
     except PeerFault as fault:

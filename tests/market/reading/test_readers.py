@@ -156,7 +156,7 @@ def test_a_refusal_says_who_what_why_and_who_could_change_it(closed: World) -> N
         reader(closed, "bob", "bob").require("the positions of", [ALICE])
     assert str(refused.value) == (
         "bob may not read the positions of alice. In this closed network members read only their own data. An owner "
-        "can pass on a proof, and the register keepers (ccdc, cmbc, csdc, icbc, pboc) can open the network"
+        "can pass on a proof"
     )
     reader(closed, "bob").require("the trade of", [ALICE, BOB])
 

@@ -1,0 +1,23 @@
+"""``market terms`` shows what an amendment would replace."""
+
+from p2pledger import sync
+from tests.client.api.market_calls import BOND
+
+
+def test_the_terms_in_force_are_shown(p2pledger):
+    def show(*words):
+        return p2pledger("market", "terms", *words, "-d", cluster.directory)
+
+    with sync.Cluster(["CSDC"], seed=7, processes=False, index=False) as cluster:
+        market = cluster.ledger().market
+        hours = {"opening_minute": "08:00", "settlement_minute": "16:00", "cut_off_minute": "17:00", "late": "move"}
+        market.set_calendar(by="CSDC", name="SHOWN", zone="UTC", holidays="2049-12-24", **hours).check()
+        market.set_holder_rules(by="CSDC", asset=BOND, most_holders=77).check()
+        assert "2049-12-24" in show("set_calendar", "name=SHOWN").data
+        [rules] = show("set-holder-rules", f"asset={BOND}", "--json").values["versions"]
+        assert (rules["asset"], rules["most_holders"]) == (BOND, "77")
+        assert "weight" in show("seat_validator", "key=CSDC").data
+        assert show("set_calendar", "name=NONE").code == 1
+        for words in [], ["SHOWN"], ["name=SHOWN", "by=CSDC"]:
+            assert show("set_calendar", *words).code == 2, words
+        assert show("transfer").code == 2
