@@ -12,6 +12,7 @@ from p2pledger.primitives.keys import parse_public_key
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.schema.forms import SigningPolicy
+from tests.services.venues.files import directory_of
 
 NEW = Keypair.from_seed(b"a key in a safe".ljust(32))
 REGULATORS = {"authority": "CSDC", "approver": "CCDC", "document": "5a" * 32}
@@ -122,8 +123,9 @@ def test_a_program_cannot_open_an_account_for_bytes_that_are_no_key(cluster):
 def test_the_key_that_keys_show_prints_is_taken(cluster, run, p2pledger, tmp_path):
     KeyFile("safe", NEW).save(path := tmp_path / "safe.json")
     [line] = [each for each in p2pledger("keys", "show", path).data.splitlines() if each.startswith("for policy")]
-    assert run("account", "set-policy", "--account", "broker-3", "--policy", f"1 of {line.split()[-1]}").code == 0
-    assert keys_of(cluster, "broker-3") == {NEW.public_key}
+    before, policy = keys_of(cluster, "broker-3"), f"1 of broker-3, {line.split()[-1]}"
+    assert run("account", "set-policy", "--account", "broker-3", "--policy", policy).code == 0
+    assert keys_of(cluster, "broker-3") == {*before, NEW.public_key}
 
 
 def test_a_cards_name_is_published_only_when_asked(cluster, run, tmp_path):
@@ -141,11 +143,37 @@ def test_a_key_leaves_a_partys_other_accounts_first(cluster, run):
     second = ledger.do("open", opener="broker-4", policy="1 of broker-4").check().made
     ledger.do("register_account", account=second, owner="broker-4", custodian="CSDC", tier="broker", kind="own").check()
 
+    KeyFile("spare", spare := Keypair.generate()).save(cluster.directory / "keys" / "spare.json")
+
     def replace_key(account):
-        return run("account", "set-policy", "--account", account, "--policy", f"1 of {NEW.checked_public_key}")
+        return run("account", "set-policy", "--account", account, "--policy", "1 of spare")
 
     done = replace_key("broker-4")
     assert (done.code, second in done.talk, keys_of(cluster, "broker-4")) == (2, True, {old})
     assert [replace_key(each).code for each in (second, "broker-4")] == [0, 0]
     lines = ledger.portal.call(ledger.inner.client.account_keys, genesis_account_id("broker-4")).statement.lines
-    assert [[each.key for each in line.keys] for line in lines] == [[NEW.public_key]] * 2
+    assert [[each.key for each in line.keys] for line in lines] == [[spare.public_key]] * 2
+
+
+def test_one_wrong_card_cannot_lock_an_account(cluster, p2pledger, tmp_path):
+    office = directory_of(cluster, tmp_path / "office", "broker-5")
+    [own], [foreign] = keys_of(cluster, "broker-5"), keys_of(cluster, "broker-6")
+    ann, ben, cleo = (Keypair.generate().public_key for _ in range(3))
+
+    def change(threshold, *keys, more=()):
+        for key in keys:
+            card = InstitutionCard("clerk", "client", member_key=key.hex())
+            (tmp_path / f"{key.hex()}.toml").write_text(card.toml())
+        policy = f"{threshold} of {', '.join(str(tmp_path / f'{key.hex()}.toml') for key in keys)}"
+        return p2pledger("account", "set-policy", "--account", "broker-5", "--policy", policy, "-d", office, *more)
+
+    for threshold, *keys in (1, foreign), (1, own, foreign), (1, ann), (2, own, ann), (2, ann, ben):
+        for more in (), ("--for-approval",), ("--draft", tmp_path / "change.draft"):
+            assert change(threshold, *keys, more=("--json", *more)).values["code"] == "risk_not_accepted"
+    assert change(1, ann, more=("--accept-risk", "--simulate")).code == 0
+    assert p2pledger("keys", "rotate", "broker-5", "--overlap", 0, "-d", office).code == 0
+    [new] = keys_of(cluster, "broker-5")
+    refused = change(1, new, own)
+    assert (refused.code, "rotated key back in force" in refused.talk) == (2, True)
+    assert change(2, ann, ben, cleo).code == 0
+    assert keys_of(cluster, "broker-5") == {ann, ben, cleo}

@@ -141,6 +141,7 @@ def send(
     from p2pledger.client.api.draft_stamps import require_single_route
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.hash_locks import confirm_claims
+    from p2pledger.client.api.outcomes import Outcome
     from p2pledger.client.api.upgrade_risks import upgrade_risks
 
     remote = RemoteNetwork(sending.directory)
@@ -153,7 +154,12 @@ def send(
                 await confirm_claims(client, draft.transaction.operations)
             await check_file(client, draft, allows_similar=separate)
             await require_single_route(client, draft, "file")
-            return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
+            [earlier] = (await client.lookup([(draft.transaction.valid_until, draft.id)])).lines
+            ending = await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
+            if earlier and not ending.code:
+                first = Outcome(ending.id, ending.height, 0, ending.code, ending.operation, is_repeat=True)
+                return replace(ending, first=first, seconds=0.0)
+            return ending
 
     ending = trio.run(run)
     if sending.as_json:
@@ -192,7 +198,7 @@ def _known(file: Path, directory: Path, node: str, *, allows_similar: bool = Tru
         remote = RemoteNetwork(directory)
         draft.names, height = trio.run(ask, remote)
     except P2PLedgerError as error:
-        if node or error.code in ("already_booked", "expired", "other_route", "unstamped_draft"):
+        if node or error.code in ("already_booked", "draft_ended", "expired", "other_route", "unstamped_draft"):
             raise
         say(f"no ledger was asked, so amounts are smallest units: {error.what}")
         return draft

@@ -168,7 +168,7 @@ class FoundingFile:
         head.setdefault("rules", _DEFAULT_FILE_RULES)
         try:
             if values.get("schema") != _SCHEMA:
-                hint = "Write one with: p2pledger network genesis draft"
+                hint = f'Write one with "p2pledger network genesis draft", or begin yours with: schema = "{_SCHEMA}"'
                 raise BadConfiguration("this is not a founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
             parameters = TomlTable(values, error=BadConfiguration).get("parameters", dict, {})
             return cls.make(head, parameters, parse_cards(values, where), _parse_application(values))
