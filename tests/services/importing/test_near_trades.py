@@ -28,8 +28,8 @@ def assert_refused(report, cause):
 
 
 def test_blotters_a_cent_apart_are_a_break_until_one_is_corrected(firms):
-    for party, row in ((SELLER, "S,7,70.00"), (BUYER, "B,7,70.01")):
-        assert load_as_operator(firms, party, row).check().has_sides
+    assert load_as_operator(firms, SELLER, "S,7,70.00").check().has_sides
+    assert [each.kind for each in load_as_operator(firms, BUYER, "B,7,70.01").discrepancies] == ["mismatched"]
     assert len(firms.cluster.ledger().trade_breaks(BUYER)) == 1
     load_as_operator(firms, BUYER, "B,7,70.00", correct=True).check()
     assert firms.delivered() == 7

@@ -286,9 +286,9 @@ def test_common_references_count_for_an_operator_with_both_keys(firms, is_one_ru
     files = [firms.file(SELLER, "S-1,7,70,,,C", "S-2,1,10,,,X1"), firms.file(BUYER, "B-1,7,77,,,C", "B-2,1,10,,,X2")]
     for each in [files] if is_one_run else files:
         report = import_market_sync(each, firms.cluster.directory)
-    assert report.check().has_sides
+    assert (report.has_sides, discrepancies(report)["B-1"]) == (True, "mismatched")
     corrected = firms.file(BUYER, "B-1,7,70,,,C", "B-2,1,10,,,X2")
-    import_market_sync(corrected, firms.cluster.directory, correct=True).check()
+    assert "B-1" not in discrepancies(import_market_sync(corrected, firms.cluster.directory, correct=True))
     assert firms.delivered() == 7
 
 

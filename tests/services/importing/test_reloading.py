@@ -97,7 +97,8 @@ def test_sides_one_cent_apart_match_and_reload_unchanged(firms, monkeypatch):
     for new in (2, 0):
         for party, rows in ((SELLER, ("A,7,70.12", "B,9,90.12")), (BUYER, ("1,7,70.13", "2,9,90.14"))):
             report = import_market_sync(firms.file(party, *rows), firms.homes[party], format=format)
-            assert (entered(report), report.discrepancies) == (new, ())
+            two_cents_apart = {} if new and party == SELLER else {rows[1].partition(",")[0]: "mismatched"}
+            assert (entered(report), discrepancies(report)) == (new, two_cents_apart)
         assert firms.delivered() == 7
 
 
