@@ -113,7 +113,7 @@ def test_an_import_is_interrupted_repeated_corrected_and_approved(cluster, clerk
     drafts = ledger.drafts("broker-2")
     assert len(drafts) == 30
     ledger.sign_posted(drafts[0].id, by="broker-2")
-    again = ann(*words)
+    again = ann(*words, code=1)  # The drafts wait for the counterparty.
     assert (again["approvals"], again["tables"]["trades"]["present"], len(again["drafts"])) == ({}, 1, 29)
 
 
@@ -229,7 +229,7 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     firms.load(BUYER, "1,1,10", "2,2,30", "3,4,80", "5,16,500", "6,32,1100").check()
 
     load("B,2,32", options=correcting)
-    load(*morning, options=correcting)  # She takes that correction back.
+    load(*morning, options=correcting, code=1)  # She takes that correction back, so B is in a break.
     assert approve() == 0
     load("B,2,30", options=correcting)
     assert ledger.approvals(SELLER)[0].descriptions[0].startswith("correct_instruction B: broker-1 delivers 2 ")

@@ -76,7 +76,7 @@ PAYS_NOBODY = """
     money rscoin show, money rscoin end, network capacity, network block, network fork, network restart,
     network proposal,
     accept_break, cancel_trading_order, cancel_trading_orders, decline, find_outcome, lodge_tickets, read_barrier,
-    reject
+    reject, market terms
 """
 """Commands, groups and calls that send nothing, or only what gives no account more units."""
 

@@ -7,7 +7,7 @@ import pytest
 from p2pledger import InvalidInput, sync
 from tests.client.api.market_calls import BOND, CASH, transfer_call
 
-SHARE = "CNE100000007@CSDC"
+SHARE = "DE0007164600@CSDC"
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ def test_the_terms_in_force_are_shown(p2pledger):
         assert "2049-12-24" in show("set_calendar", "name=SHOWN").data
         [rules] = show("set-holder-rules", f"asset={BOND}", "--json").values["versions"]
         assert (rules["asset"], rules["most_holders"]) == (BOND, "77")
-        assert "weight" in show("seat_validator", "key=CSDC").data
+        assert "weight" in show("seat_validator", "name=CSDC").data
         assert show("set_calendar", "name=NONE").code == 1
         for words in [], ["SHOWN"], ["name=SHOWN", "by=CSDC"]:
             assert show("set_calendar", *words).code == 2, words

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 async def confirm_policy(client: Client, operation: Operation, names: Names) -> None:
-    """Raise InvalidInput ``risk_not_accepted`` if an operation's policy has a withdrawn key or could lock the account."""
+    """Raise InvalidInput ``risk_not_accepted`` if a new policy has a rotated key, or could lock the account."""
     if not isinstance(policy := getattr(operation, "policy", None), Policy):
         return
     new = dict(policy.keys)

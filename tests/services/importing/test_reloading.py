@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from p2pledger import P2PLedgerError, sync
+from p2pledger import P2PLedgerError, accept_risk, sync
 from p2pledger.services.importing import Format, import_market_sync
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
@@ -119,7 +119,8 @@ def test_a_row_from_before_a_split_states_the_old_units(firms):
     firms.due = TODAY + timedelta(4)
     firms.load(SELLER, "A,7,70").check()
     terms = {"kind": "split", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{BOND},2,1"}
-    firms.cluster.ledger().do("announce_reorganisation", by="CCDC", **terms).check()
+    with accept_risk():
+        firms.cluster.ledger().do("announce_reorganisation", by="CCDC", **terms).check()
     firms.delivered(2)
     assert firms.delivered(1) == firms.opening
     assert entered(firms.load(BUYER, "1,7,70", own_side=False)) == 1
