@@ -237,7 +237,7 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     assert prices == ["15.00", "15.50"]
     late = "C,4,80,cancel", "F,32,1100,,D"
     assert load(*late, code=1)["tables"]["trades"]["waiting"] == 1
-    load(*morning)  # A repeat leaves the queued corrections alone.
+    load(*morning, code=1)  # A repeat leaves the queued corrections alone.
     assert approve() == 3
     for count in (1, 0):
         load(*late)
