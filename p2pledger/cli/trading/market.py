@@ -342,6 +342,7 @@ def send_operation(
 
     import trio
 
+    from p2pledger.cli.shared.policy_risks import confirm_policy
     from p2pledger.cli.shared.views import plain_of
     from p2pledger.cli.trading.book import progress_text
     from p2pledger.client.access.directory import ClusterState
@@ -384,6 +385,7 @@ def send_operation(
             operation = await amend(client, operation)
         [operation] = await with_confirmed_terms(client, [operation], [texts])
         [operation] = await with_expected_terms(client, [operation], is_draft=for_approval or draft is not None)
+        await confirm_policy(client, operation, names)
         await warn_of_rivals(client, [operation], warn)
         return operation, names
 
@@ -428,7 +430,7 @@ def send_operation(
             ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout)
             return (
                 "" if ending.code else created_record_id(operation),
-                ending,
+                await _with_first_instruction(client, operation, ending),
                 await _break_after(client, operation, ending),
                 await _order_after(client, operation, ending),
             )
@@ -446,6 +448,26 @@ def send_operation(
             say(found)
     if ending.code != 0 or found:
         raise SystemExit(1)
+
+
+async def _with_first_instruction(client: Client, operation: Operation, ending: Ending) -> Ending:
+    """Add the first instruction and its status to the refusal of a repeat."""
+    from dataclasses import replace
+
+    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.primitives.market.instructions import Instruct
+    from p2pledger.primitives.reasons import Reason
+
+    if ending.code != Reason.IDENTIFIER_USED or not isinstance(operation, Instruct):
+        return ending
+    try:
+        line = (await client.instruction(operation.id)).statement.line
+    except RequestFailed:  # It has retired. The refusal must be reported all the same.
+        return ending
+    status = line.processing
+    if status == "accepted":
+        status = line.settlement if line.matching == "matched" else line.matching
+    return replace(ending, rule=f"instruction {line.id.hex()[:16]} is {status}")
 
 
 async def _break_after(client: Client, operation: Operation, ending: Ending) -> str:
