@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -163,3 +164,12 @@ def test_a_rotation_fails_while_the_old_key_reads_a_pool(p2pledger):
         assert p2pledger("confidential", "enable", "CND100000017@CSDC", "CSRC", "-d", cluster.directory).code == 0
         done = p2pledger("keys", "rotate", "CSRC", "--overlap", 0, "--json", "-d", cluster.directory)
         assert (done.code, done.values["is_complete"], "it reads new notes" in done.talk) == (1, False, True)
+
+
+@pytest.mark.parametrize(("measured_ms", "code"), [(12.0, 0), (None, 1)])
+def test_a_prediction_whose_check_has_no_measurement_fails(p2pledger, monkeypatch, measured_ms, code):
+    report = SimpleNamespace(cluster_checks=[SimpleNamespace(measured_p50_ms=measured_ms)])
+    monkeypatch.setattr("p2pledger.lab.bench.predict.prediction.predict", lambda *_, **__: report)
+    monkeypatch.setattr("p2pledger.cli.measurement.predict.report_text", lambda *_: "the figures")
+    done = p2pledger("bench", "sim", "predict", "--check")
+    assert (done.code, done.data.strip()) == (code, "the figures")
