@@ -84,7 +84,12 @@ def rotate_key(
     remote = RemoteNetwork(directory)
     if not (member := member or (remote.institution.card.name if remote.institution else "")):
         raise InvalidInput("a cluster has many members", hint="Name the one whose key to rotate", code="usage")
-    known = [remote.consortium.account(each) for each in (member, *accounts)]
+    try:
+        known = [remote.consortium.account(each) for each in (member, *accounts)]
+    except InvalidInput as error:
+        if error.code == "unknown_member" and remote.institution and member == remote.institution.card.name:
+            error.hint += ". A clerk names her firm: p2pledger keys rotate FIRM"
+        raise
     path = path or _find_key_file(remote, member, known[0])
     KeyFile.load(path)
     if path.is_symlink() or current_path(path) != path:

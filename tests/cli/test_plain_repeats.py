@@ -36,6 +36,7 @@ def test_a_repeated_instruction_names_the_first_and_its_status(run):
     assert f"instruction {first[:16]} is unmatched" in run(*enter, "--own-reference", "A-9").talk
     assert run("instruction", "cancel", "--by", "broker-1", "--instruction", "A-9").code == 0
     assert f"instruction {first[:16]} is cancelled" in run(*enter, "--own-reference", "A-9").talk
+    assert [run(*enter, "--reference", each).code for each in ("T-1", "t-1", "T-2")] == [0, 1, 0]
 
 
 def test_a_draft_that_is_sent_again_is_a_repeat_and_its_posting_no_task(cluster, run, tmp_path):
@@ -46,6 +47,19 @@ def test_a_draft_that_is_sent_again_is_a_repeat_and_its_posting_no_task(cluster,
     ledger.sign(draft).save(file)
     assert [run("draft", "send", file, "--json").values["is_repeat"] for _ in range(2)] == [False, True]
     assert "sign_draft" not in run("party", "tasks", "broker-1", "--json").data
+
+
+def test_a_draft_from_before_a_split_is_neither_signed_nor_posted(cluster, run, tmp_path):
+    ledger, file = cluster.ledger(), tmp_path / "early.draft"
+    other = ledger.draft_of([transfer_call()])
+    ledger.draft_of([transfer_call(asset=SHARE, amount=5)]).save(file)
+    split = {"kind": "split", "asset": SHARE, "outturns": f"{SHARE},2,1", "record_day": day(2)}
+    ledger.market.announce_reorganisation(by="broker-8", **split).check()
+    cluster.fast_forward(timedelta(days=6))
+    for words in ("sign", file, "broker-1"), ("post", file, "--by", "broker-2"):
+        assert run("draft", *words, "--json").values["what"] == f"the draft is void after the split of {SHARE}"
+    for draft in other, ledger.draft_of([transfer_call(asset=SHARE, amount=5)]):
+        assert ledger.post(draft, by="broker-2").status == "open"
 
 
 def test_a_funded_payment_is_not_funded_again(cluster, run):

@@ -74,6 +74,10 @@ async def require_usable(client: Client, draft: Draft, route: Route) -> None:
     elif stamp.expires_ms < clock.time_ms:
         why = f"it was made more than {STAMP_LIFETIME_DAYS} days ago"
         raise InvalidInput("the draft has expired", why=why, hint=_NEW_DRAFT, code="expired")
+    else:
+        from p2pledger.client.api.void_drafts import require_present_units
+
+        await require_present_units(client, body.operations)
 
 
 async def require_single_route(client: Client, draft: Draft, route: Route) -> None:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any
 
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import Names, format_operation_fields, referenced_assets
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.forms import AssetName, Field, ListOf, Operation, Record, Row
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries
@@ -22,13 +21,25 @@ async def require_present_units(client: Queries, operations: Sequence[Operation]
     *others, stamp = operations
     if not isinstance(stamp, StampDraft):
         return
-    assets: set[bytes] = set()
-    for each in others:
-        assets |= referenced_assets(operation_name(type(each)), format_operation_fields(each, Names()))
+    assets = {asset for each in others for field in each.form for asset in _assets_in(field, getattr(each, field.name))}
     for asset in sorted(assets):
         if kind := await _find_reorganisation(client, asset, stamp.made_ms):
             what = f"the draft is void after the {kind.replace('_', ' ')} of {asset_text(asset)}"
             raise InvalidInput(what, why="it counts the former units", hint="Make a new draft", code="draft_ended")
+
+
+def _assets_in(field: Field, value: Any) -> Iterator[bytes]:
+    if isinstance(field, AssetName) and value:
+        yield value
+    elif isinstance(field, ListOf):
+        for item in value:
+            yield from _assets_in(field.item, item)
+    elif isinstance(field, Record) and value:
+        for part in field.form:
+            yield from _assets_in(part, getattr(value, part.name))
+    elif isinstance(field, Row):
+        for part, item in zip(field.form, value, strict=True):
+            yield from _assets_in(part, item)
 
 
 async def _find_reorganisation(client: Queries, asset: bytes, after_ms: int) -> str:
