@@ -168,6 +168,7 @@ def test_a_repo_that_both_firms_write_to_files_opens_once(cluster, p2pledger, tm
     ledger.do("agree_repo_terms", **sides, eligible=f"{BOND},10%", publishers="CSDC", greatest_age=30).check()
     ledger.do("publish_value", by="CSDC", name=BOND, day=str(TODAY - timedelta(1)), value="100").check()
     terms = f"--seller broker-1 --buyer broker-2 --asset {BOND} --units 7 --money {CASH} --kind pledged_repo".split()
+    terms += ["--rate", "2%"]
     first, second, third = files = [tmp_path / f"{name}.draft" for name in "abc"]
     for file in files:
         assert "--by broker-2" in p2pledger("repo", "open", *terms, "--draft", file, "-d", home).talk
