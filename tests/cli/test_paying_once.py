@@ -20,7 +20,7 @@ from types import SimpleNamespace
 import pytest
 import typer
 
-from p2pledger import Client, InvalidInput, Keypair, Ledger, P2PLedgerError, sync
+from p2pledger import Client, InvalidInput, Ledger, P2PLedgerError, sync
 from p2pledger.cli.app import app
 from p2pledger.cli.output import command
 from p2pledger.cli.trading.market import send_operation
@@ -32,6 +32,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.children import module_command
 from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY, found_money
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from tests.cli.paying import CALLS, COMMANDS, DOLLAR, NOTE, SHARE, WAYS, A, B, run_in_process
 from tests.client.api.market_calls import BOND, CASH
@@ -260,9 +261,10 @@ def test_a_repeat_pays_nothing(name, request, tmp_path):
 
 
 UNBUILT_COMMANDS = """
-    call_program correct_instruction grow_program publish_program_file reveal_secret sweep_program wake_program
+    announce_reorganisation call_program correct_instruction fulfil_escrow grow_program publish_program_file
+    reveal_secret sweep_program wake_program
 """
-"""Operations whose commands read a record that the sample values do not name, and so send nothing here."""
+"""Operations whose commands check a record that the sample values do not fit, and so send nothing here."""
 UNBUILT_CALLS = f"""{UNBUILT_COMMANDS}
     activate_rules agree_link agree_margin allocate attest attest_latency cancel_options cancel_task
     change_repo_rate checkpoint_link close_cycle declare_default deliver_repo_part end_contract exercise_options
@@ -302,12 +304,16 @@ def test_every_operation_is_repeated_as_the_same_payment(market, monkeypatch):
         return [(each.key, each.request, each.is_strict) for each in keys]
 
     ledgers = market.ledger(), market.ledger()
-    existing = {"policy": f"1 of {Keypair.from_seed(bytes(32)).checked_public_key}", "book": "B", "otc": False}
+    existing = {"policy": f"1 of {A}", "book": "B", "otc": False}
+    payment = ledgers[0].operation("transfer", source=A, target=B, asset=BOND, amount=1)
+    nested = [each.hex() for each in encode_operations([payment])]
     monkeypatch.setattr(Client, "submit", submit)
     for name, kind in OPERATIONS_BY_NAME.items():
         fields = written_fields(kind, random.Random(kind.code), [A], [BOND])
         fields.pop("salt", None)
         fields |= {field: value for field, value in existing.items() if field in fields}
+        if name in ("post_draft", "add_approval_step"):
+            fields["operations"] = nested
         if found := attempts(*[partial(send, name=name, fields=fields, directory=market.directory)] * 2):
             assert found == found[:1] * 2, name
             built["command"].add(name)
