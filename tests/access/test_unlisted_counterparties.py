@@ -28,7 +28,9 @@ def test_the_library_pays_her_after_it_has_listed_the_parties(network):
 
 
 def test_an_import_names_her(network, tmp_path):
-    network.run("import", write_trade(network, tmp_path / "trade.csv", "Bob"), "-d", network.office)
+    network.run(
+        "import", write_trade(network, tmp_path / "trade.csv", "Bob"), "-d", network.office, code=1
+    )  # A draft waits.
     network.admin.read_barrier()
     assert network.admin.client.posted_drafts(network.bob.account).statement.lines
 

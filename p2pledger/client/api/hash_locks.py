@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, cast
 from p2pledger.client.api.upgrade_risks import confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import time_text
 
@@ -68,7 +68,10 @@ async def confirm_claims(
         return
     from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 
-    expanded = list(with_drafts_expanded(operations))
+    try:
+        expanded = list(with_drafts_expanded(operations))
+    except PeerFault as error:
+        raise InvalidInput("the posted draft has a malformed operation", why=error.what, code="bad_field") from None
     fulfilments = [cast("FulfilEscrow", each) for each in expanded if type(each).__name__ == FULFIL_ESCROW]
     claims = [each for each in fulfilments if each.preimage]
     for claim in claims:
