@@ -108,8 +108,8 @@ def import_files(
 
     Every row is checked first, and nothing is sent if one is bad (exit code 2). A row enters once: after a crash, run
     the same command again. Rows that others must sign become drafts. At the end the holdings are reconciled with the
-    files. Loading a file again lists where it differs from the ledger. A difference, a refusal, or a row that waits
-    for another party's signature gives exit code 1.
+    files. Loading a file again lists where it differs from the ledger. A difference, a refusal, or a trade or
+    holding that waits for another party's signature gives exit code 1.
 
     \b
     Examples: p2pledger import --sample market.xlsx
@@ -190,10 +190,13 @@ def import_files(
 
 
 def _must_run_again(report: Report) -> bool:
-    """Return whether rows wait for other parties or a later run. A clerk's request is all that her import can do."""
-    tables = report.tables.values()
-    has_drafts = any(each.drafted for each in tables) and bool(report.drafts or not report.approvals)
-    return not report.is_dry_run and (has_drafts or any(each.waiting for each in tables))
+    """Return whether rows wait for other parties or a later run.
+
+    An import can only request a clerk's rows and invite a new party, so it has then done its job.
+    """
+    is_drafted = any(each.drafted for name, each in report.tables.items() if name != "parties")
+    has_drafts = is_drafted and bool(report.drafts or not report.approvals)
+    return not report.is_dry_run and (has_drafts or any(each.waiting for each in report.tables.values()))
 
 
 def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
@@ -349,7 +352,7 @@ def _print(report: Report) -> None:
         if left := sum(each.drafted + each.waiting + each.failed for each in report.tables.values()):
             others = "the others show no break" if report.reconciled else compared
             is_requested = report.ok and not _must_run_again(report)
-            state = "colleagues have yet to approve" if is_requested else "NOT COMPLETE: the ledger lacks"
+            state = "others have yet to approve" if is_requested else "NOT COMPLETE: the ledger lacks"
             compared = f"{state} {counted(left, 'row')}; {others}"
         print(compared + hidden)
 
