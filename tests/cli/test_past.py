@@ -144,7 +144,7 @@ CLEARING = (
     f"set-netting --by CSDC --market XNET --mode both --money {CASH}",
     f"set-fail-rules --by CSDC --calendar XNET --money {CASH} --publishers CSDC",
     f"post-cover --account broker-3 --market XNET --asset {CASH} --amount 5000",
-    f"join-market --account broker-3 --market XNET --money {CASH} --cap 5000",
+    f"join-market --account broker-3 --market XNET --money {CASH} --cap 5000.00",
     "declare-default --account broker-3 --market XNET",
     f"set-limit --grantor ICBC --account broker-1 --kind credit --asset {CASH} --limit 50000",
     f"publish-value --by CSDC --name {BOND} --day 2026-01-05 --value 100.75",
