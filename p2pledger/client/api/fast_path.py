@@ -118,12 +118,22 @@ def is_eligible(call: PlainCall) -> bool:
     return all(_is_eligible(name) and not (name == _ORDER and fields.get("replaces")) for name, fields in call)
 
 
-def _check_new_keys(calls: Sequence[PreparedCall]) -> None:
-    """Test the keys of all new accounts together. After a failure, the general path finds the wrong call."""
-    if opens := [each for call in calls for each in call.operations if isinstance(each, Open)]:
+def _without_invalid_keys(calls: list[PreparedCall | None]) -> list[PreparedCall | None]:
+    """Decline each call that opens an account with an invalid key. One test of all keys usually finds none."""
+    if _has_valid_keys(calls):
+        return calls
+    return [call if _has_valid_keys([call]) else None for call in calls]
+
+
+def _has_valid_keys(calls: Sequence[PreparedCall | None]) -> bool:
+    if opens := [each for call in calls if call for each in call.operations if isinstance(each, Open)]:
         from p2pledger.client.api.new_keys import require_valid_keys
 
-        require_valid_keys(opens)
+        try:
+            require_valid_keys(opens)
+        except InvalidInput:  # The general path raises it again, for its caller alone.
+            return False
+    return True
 
 
 @lru_cache(1_024)
@@ -170,8 +180,8 @@ class FastPath:
                 await self._read_accounts_and_books(calls, lookups, guesses)
                 prepared = await self._build_all(calls, lookups, base)
                 await self._complete_sides(calls, prepared, lookups.sides)
+                prepared = _without_invalid_keys(prepared)
                 built = [call for call in prepared if call]
-                _check_new_keys(built)
                 await self._check_prices(built)
                 await self._add_expected_terms(built)
                 await self._find_signers(built)

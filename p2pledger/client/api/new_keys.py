@@ -70,7 +70,7 @@ def require_valid_keys(operations: Iterable[Open]) -> None:
     """
     keys = {key for each in operations for key, _ in each.policy.keys}
     if not has_valid_sum(keys):
-        for key in keys:
+        for key in sorted(keys):
             parse_public_key(key.hex())
 
 
