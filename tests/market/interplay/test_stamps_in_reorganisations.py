@@ -13,7 +13,7 @@ from tests.market.authority import by_authority
 from tests.market.features.contracts.contracts import agreed, forward, option
 from tests.market.features.corporate_actions.reorganising import outturn, reorganise, terms_of
 from tests.market.features.corporate_actions.servicing import coupon, market
-from tests.market.features.drafts.test_stamps import stamped
+from tests.market.features.drafts.drafts import stamped
 from tests.market.features.escrow.escrows import opening
 from tests.market.features.exchange.venue import ask, listed
 from tests.market.market_world import BOND, CASH, account

@@ -7,20 +7,15 @@ import pytest
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.drafts import ExecuteDraft, SignDraft, StampDraft
+from p2pledger.primitives.market.drafts import ExecuteDraft, SignDraft
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.corporate_actions.reorganising import announce, carry_out, outturn, terms_of
-from tests.market.features.drafts.drafts import posting
+from tests.market.features.drafts.drafts import posting, stamped
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
 from tests.market.small_market import key
 
 ALICE, BOB = account("alice"), account("bob")
-
-
-def stamped(world, *operations, age_ms=0):
-    world.salt += 1
-    return [*operations, StampDraft(world.salt.to_bytes(16), world.now_ms - age_ms)]
 
 
 def by_file(world, draft):
