@@ -1,6 +1,9 @@
 """``market terms`` shows what an amendment would replace."""
 
 from p2pledger import sync
+from p2pledger.primitives.market.changes import LinkLedger, UnlinkLedger
+from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from tests.client.api.amended_records import CASE_OF
 from tests.client.api.market_calls import BOND
 
 
@@ -21,3 +24,18 @@ def test_the_terms_in_force_are_shown(p2pledger):
         for words in [], ["SHOWN"], ["name=SHOWN", "by=CSDC"]:
             assert show("set_calendar", *words).code == 2, words
         assert show("transfer").code == 2
+
+
+def test_a_closed_link_is_shown_with_its_status(p2pledger):
+    link = CASE_OF[LinkLedger].first
+    with sync.Cluster(["CSDC"], seed=7, processes=False, index=False) as cluster:
+        ledger = cluster.ledger()
+        voter = ledger.operation("set_holder_rules", by="CSDC", asset=BOND, most_holders=77).by
+        for number, (change, status) in enumerate([(link, None), (UnlinkLedger(link.ledger), "closed")]):
+            proposal = Propose(voter, bytes([number]) * 16, "A link", (Option("yes", (change.encode(),)),))
+            operations = [proposal, CastVote(voter, proposal.id, (1,))]
+            ledger.client.transact(operations, *ledger.signing(operations)).check()
+            cluster.fast_forward("1h")
+            words = "link_ledger", f"ledger={link.ledger.hex()}", "--json"
+            [shown] = p2pledger("market", "terms", *words, "-d", cluster.directory).values["versions"]
+            assert (shown["name"], shown.get("status")) == (link.name, status)

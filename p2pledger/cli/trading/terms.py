@@ -44,7 +44,11 @@ def terms(
     async def ask(client: Queries, names: Names) -> list[dict[str, Any]]:
         form = (*key_fields(kind), *term_fields(kind))
         found = await _fetch_versions(client, kind, fields, names)
-        return [format_fields(tuple([each for each in form if each.name in one]), one, names) for one in found]
+        return [
+            format_fields(tuple([each for each in form if each.name in one]), one, names)
+            | ({"status": status} if status else {})
+            for one, status in found
+        ]
 
     versions, _ = query.read(ask)
     if not versions:
@@ -73,11 +77,15 @@ def _amendment_named(name: str) -> type[Any]:
 
 async def _fetch_versions(
     client: Queries, kind: type[Any], fields: dict[str, str], names: Names
-) -> list[dict[str, Any]]:
-    """Return the key and the terms of each version of a record. A term without a valid value is left out."""
+) -> list[tuple[dict[str, Any], str]]:
+    """Return the key and the terms of each version of a record, with its status if it is a link that is not open.
+
+    A term without a valid value is left out.
+    """
     from contextlib import suppress
 
     from p2pledger.client.api.references import expand_references
+    from p2pledger.market.conditions.cross_ledger import LinkStatus
     from p2pledger.primitives.codec import Fields, decode, encode
     from p2pledger.primitives.errors import PeerFault
     from p2pledger.primitives.notation.amendments import parse_key
@@ -96,12 +104,13 @@ async def _fetch_versions(
         raise InvalidInput("these fields do not identify a record", hint=hint, code="usage")
     encoded = encode(tuple([field.encode(value) for field, value in zip(key_form, key, strict=True)]))
     answer = await client.view(AmendedTerms, AMENDED_TERMS_VIEW, not is_operation, kind.code, encoded)
-    versions = []
+    statuses: dict[tuple[bytes, ...], str] = {(encode(int(each)),): each.name.lower() for each in LinkStatus}
+    form, versions = term_fields(kind), []
     for version in answer.statement.versions:
         values = dict(zip(key_names, key, strict=True))
-        for term, data in zip(term_fields(kind), version, strict=True):
+        for term, data in zip(form, version, strict=False):
             with suppress(PeerFault):  # Such as a founder's empty country.
                 stored = decode(data, limit_bytes=len(data), what=term.name)
                 values[term.name] = term.read(Fields((stored,), what=term.name, count=1))
-        versions.append(values)
+        versions.append((values, statuses.get(version[len(form) :], "")))
     return versions
