@@ -7,7 +7,7 @@ The ledger refuses a used identifier, and an identifier follows from the sender 
 from the reference and the terms makes a repeat fail with ``identifier_used``, under every rules version, whichever
 process sends it, and for the duplicate window after its record has retired. These salts must never change.
 
-A reference counts without its letter case and leading zeros, as an own reference does.
+A reference counts exactly as written, since a firm may number its trades in letters of both cases.
 
 A cancelled instruction keeps its identifier, so each *entry* of the same terms has a number. The view
 ``instruction_entries`` finds the first number whose instruction was not cancelled.
@@ -23,7 +23,7 @@ from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import AgreeContract
-from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, normalise_reference
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text, is_valid_isin
@@ -61,9 +61,7 @@ def entry_salt(instruction: Instruct, number: int = 0) -> bytes:
     fees = _possible_fees(instruction)
     legs = sorted((leg.giver, leg.taker, leg.asset, 0 if leg in fees else leg.amount) for leg in instruction.legs)
     days = instruction.trade_day, instruction.settle_day
-    is_venues = instruction.origin is Origin.VENUE  # A venue may count its trades in letters of both cases.
-    reference = instruction.reference if is_venues else normalise_reference(instruction.reference)
-    return _salt_of("instruction", reference, *days, tuple(legs), number)
+    return _salt_of("instruction", instruction.reference, *days, tuple(legs), number)
 
 
 def announcement_salt(announcement: Operation, number: int) -> bytes:
@@ -98,15 +96,7 @@ def _largest(legs: Sequence[Leg], group_of: Callable[[Leg], bytes]) -> set[Leg]:
 
 def _order_salt(order: EnterTradingOrder) -> bytes:
     """The expiry does not count, since a repeated call computes it anew from a duration."""
-    return _salt_of(
-        "order",
-        normalise_reference(order.reference),
-        order.account,
-        order.book,
-        int(order.side),
-        order.quantity,
-        order.price,
-    )
+    return _salt_of("order", order.reference, order.account, order.book, int(order.side), order.quantity, order.price)
 
 
 def _has_contract_id(terms: bytes) -> bool:

@@ -139,9 +139,9 @@ def test_an_order_with_a_reference_enters_once(market):
     ledger = market.ledger
     ledger.do("set_book", venue=VENUE, symbol="B", security=BOND, money=CASH, tick="0.01", lot=1).check()
     ledger.do("set_book_phase", book="B", phase="continuous").check()
-    references = "S-1", "S-1", "S-2", None, None
+    references = "S-1", "S-1", "S-2", "s-1", None, None
     outcomes = [ledger.sell(SELLER, "B", 5, price="10", reference=each, expires_ms="1h") for each in references]
-    assert [each.code for each in outcomes] == [Reason.OK, Reason.IDENTIFIER_USED, *[Reason.OK] * 3]
+    assert [each.code for each in outcomes] == [Reason.OK, Reason.IDENTIFIER_USED, *[Reason.OK] * 4]
 
 
 def test_the_salt_is_fixed_and_does_not_betray_a_fee():
