@@ -158,6 +158,8 @@ def test_the_signers_of_a_repo_agree_to_its_amounts(cluster, run, tmp_path):
     market.agree_repo_terms(by="broker-3", other="broker-4", money=CASH, eligible=eligible, publishers="CSDC").check()
     assert code_of(market.open_repo, **terms) == "missing_field"
     assert code_of(ledger.draft_of, [("open_repo", {**terms, "rate": "2%"})]) == "no_price"
+    with pytest.raises(InvalidInput, match=f"there is no usable price: {BOND} of "):
+        ledger.draft_of([("open_repo", {**terms, "rate": "2%"})])
     for asset, price in (BOND, "80"), (SHARE, "25"):
         market.publish_value(by="CSDC", name=asset, day=day, value=price).check()
     options = " ".join(f"--{name} {value}" for name, value in terms.items())

@@ -78,7 +78,7 @@ def _collateral_price(read: Reading, agreement: bytes, asset: bytes, *, is_new: 
     try:
         price = Prices(read.books, read.block, row.terms, is_new=is_new).of(asset)
     except Refused as refusal:
-        raise NoView("no_price", refusal.rule or f"{asset_text(asset)} has no price") from None
+        raise NoView("no_price", f"there is no usable price: {refusal.rule or asset_text(asset)}") from None
     if not price:
         raise NoView("no_price", f"{asset_text(asset)} is worth nothing")
     return price
