@@ -46,6 +46,8 @@ __all__ = ["Published", "PublishedValue", "first_voiding", "published_key"]
 
 ASSET_NAME: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
 _LAST_DAY: Final = 2**32 - 1
+_MAX_UTC_OFFSET_MS: Final = 14 * 3_600_000
+"""A day begins first in the time zone UTC+14."""
 _MAX_SKIPPED_DAYS: Final = 32
 """The most days of one series that a fixing skips because they were published after its time."""
 _MAX_ATTEMPTS: Final = 8
@@ -85,9 +87,9 @@ class PublishedValue(PartRow):
 
     @property
     def is_in_advance(self) -> bool:
-        """Whether the first value was published before its day began in UTC."""
+        """Whether the first value was published before its day began in any time zone."""
         first_ms = self.superseded[0].published_ms if self.superseded else self.published_ms
-        return first_ms < self.day * DAY_MS
+        return first_ms < self.day * DAY_MS - _MAX_UTC_OFFSET_MS
 
 
 @dataclass(slots=True)
