@@ -5,7 +5,7 @@ prevent that under every rules version, unless the author gives a salt:
 
 - The salt follows from the terms, so equal announcements are one record, also in a race or as two drafts.
 - An announcement beside a *twin*, such as a dividend with the same record date, needs its risk accepted. It may be a
-  special dividend, but it may also be meant as a correction.
+  special dividend, but it may also be meant as a correction. An equal payment with a nearby record date is a twin too.
 """
 
 from __future__ import annotations
@@ -41,6 +41,8 @@ _WITHOUT_EFFECT: Final = ("withdrawn", "void", "failed", "cancelled")
 _OWN_TO_A_REGISTER: Final = (ReorganisationKind.TENDER, ReorganisationKind.PARTIAL_CALL)
 _CHANGE_THE_UNIT: Final = (ReorganisationKind.SPLIT, ReorganisationKind.STOCK_DIVIDEND)
 _MAX_REGISTERS: Final = 256
+_MAX_MOVED_DAYS: Final = 20
+"""Equal payments whose record dates are further apart are regular ones, such as monthly coupons."""
 
 
 class _Record(NamedTuple):
@@ -83,7 +85,7 @@ async def _as_new(client: Client, announcement: _Announcement) -> Operation:
             raise InvalidInput(what, hint=hint, code="identifier_used")
     if twins := [each.id.hex()[:16] for each in records if each.is_twin and each.status not in _WITHOUT_EFFECT]:
         confirm_risk(
-            f"{subject} exists already, as {', '.join(twins)}, and both would take effect",
+            f"{subject} may repeat {', '.join(twins)}, and both would take effect",
             "To correct it, withdraw or cancel it first. To add a further one, give it a salt of its own",
         )
     if isinstance(made, AnnounceAction) and await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
@@ -96,7 +98,7 @@ async def _fetch_records(client: Client, terms: _Announcement) -> tuple[str, lis
     records = []
     if isinstance(terms, _Action):
         for line in await _fetch_actions(client, terms.asset):
-            is_twin = _is_same_event(line, terms)
+            is_twin = _is_same_event(line, terms) or _is_moved_payment(line, terms)
             if is_twin and terms.kind is ReorganisationKind.TENDER:  # Rival offerors are no twins.
                 is_twin = (await client.reorganisation(line.action)).statement.by == terms.by
             records.append(_Record(line.action, line.status, is_twin))
@@ -141,6 +143,16 @@ async def _confirm_registers(client: Client, action: AnnounceReorganisation, tog
 
 def _is_same_event(line: ActionLine, terms: _Action) -> bool:
     return (line.kind, line.record_day) == (terms.kind.name.lower(), terms.record_day)
+
+
+def _is_moved_payment(line: ActionLine, terms: _Action) -> bool:
+    """Return whether an announcement may be meant to correct the record date of a payment that has not reached it."""
+    return (
+        isinstance(terms, AnnounceAction)
+        and (line.status, line.kind, line.money) == ("announced", terms.kind.name.lower(), terms.money)
+        and line.amount * terms.per == terms.amount * line.per
+        and abs(line.record_day - terms.record_day) <= _MAX_MOVED_DAYS
+    )
 
 
 def _kind_text(terms: _Action) -> str:

@@ -82,6 +82,36 @@ def test_another_amount_is_no_silent_second_dividend(cluster):
     assert announced(ledger, share) == [200, 200, 300]
 
 
+def test_a_corrected_record_date_is_no_silent_second_dividend(cluster):
+    ledger = cluster.ledger()
+    share, announce = security(ledger), ledger.market.announce_action
+
+    def moved(record_day, **changes):
+        return dividend(share, record_day=record_day, payment_day="2031-07-15", **changes)
+
+    first = announce(**dividend(share)).check().made
+    for record_day in "2031-05-21", "2031-06-11", "2031-06-30":
+        assert refusal(announce, **moved(record_day)) == "risk_not_accepted"
+    assert refusal(announce, **moved("2031-06-11", per=10, amount=20)) == "risk_not_accepted"
+    for other in moved("2031-05-20"), moved("2031-07-01"), moved("2031-06-12", amount=3):
+        ledger.operation("announce_action", **other)
+    ledger.market.withdraw_action(action=first).check()
+    announce(**moved("2031-06-11")).check()
+    announce(**moved("2031-06-12"), salt=b"m" * 16).check()
+    with accept_risk():
+        announce(**moved("2031-06-13")).check()
+    assert announced(ledger, share) == [200, 200, 200]
+
+
+def test_an_equal_dividend_may_follow_one_that_has_reached_its_record_date():
+    with start(10) as cluster:
+        ledger = cluster.ledger()
+        share, announce = security(ledger), ledger.market.announce_action
+        announce(**dividend(share, record_day="2031-03-05", payment_day="2031-03-11")).check()
+        cluster.fast_forward("3d")
+        announce(**dividend(share, record_day="2031-03-12", payment_day="2031-03-18")).check()
+
+
 def test_equal_announcements_that_are_prepared_together_are_one(cluster):
     ledger = cluster.ledger()
     share = security(ledger)
