@@ -12,15 +12,18 @@ from typing import TYPE_CHECKING, Final
 
 from p2pledger.client.api.upgrade_risks import confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.codec import decode
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.board import SendQuote
 from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
+from p2pledger.primitives.market.instruments import Describe
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering
 from p2pledger.primitives.names import asset_id, asset_text, is_valid_isin
 from p2pledger.primitives.responses.face_values import FaceValueList
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.schema.amendments import term_fields
 from p2pledger.primitives.text.prices import price_text
 
 if TYPE_CHECKING:
@@ -41,7 +44,7 @@ async def confirm_unit_prices(client: Client, operations: Sequence[Operation]) -
 
 
 async def find_percent_prices(client: Client, operations: Sequence[Operation]) -> list[str]:
-    """Return a warning for each price that looks like a percentage. It takes one request, or none without a price."""
+    """Return a warning for each price that looks like a percentage. It takes at most two requests."""
     prices = [found for each in operations if (found := _price_in(each)) and found[1] <= _MAX_PERCENT]
     if not prices:
         return []
@@ -52,12 +55,33 @@ async def find_percent_prices(client: Client, operations: Sequence[Operation]) -
         if isinstance(answer, RequestFailed):
             raise answer
         face_values |= {line.asset: Decimal(line.face_value) for line in unpack(FaceValueList, answer.statement).lines}
-    return [
-        f"{price} is read as the price of one unit of {asset_text(asset)}, whose face value is {face:f}; "
-        f"{price}% of that is {EXACT.multiply(price, face).scaleb(-2, EXACT).normalize(EXACT):f}"
+    doubtful = [
+        (asset, price, face)
         for asset, price in prices
         if (face := face_values.get(asset)) and _looks_like_percent(price, face)
     ]
+    shares = await _find_ordinary_shares(client, list({asset for asset, _, _ in doubtful})) if doubtful else set()
+    return [
+        f"{price} is read as the price of one unit of {asset_text(asset)}, whose face value is {face:f}; "
+        f"{price}% of that is {EXACT.multiply(price, face).scaleb(-2, EXACT).normalize(EXACT):f}"
+        for asset, price, face in doubtful
+        if asset not in shares
+    ]
+
+
+async def _find_ordinary_shares(client: Client, assets: Sequence[bytes]) -> set[bytes]:
+    """Their prices are unrelated to their par values. A preferred share can be quoted in percent, like a bond."""
+    from p2pledger.client.api.amendments import fetch_all_terms
+
+    at = [term.name for term in term_fields(Describe)].index("cfi")
+    answers = await fetch_all_terms(client, [(Describe, (asset,)) for asset in assets])
+    return {
+        asset
+        for asset, versions in zip(assets, answers, strict=True)
+        if not isinstance(versions, RequestFailed)
+        for version in versions
+        if str(decode(version[at], limit_bytes=len(version[at]), what="cfi")).startswith("ES")
+    }
 
 
 def _looks_like_percent(price: Decimal, face_value: Decimal) -> bool:

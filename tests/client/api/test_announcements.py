@@ -194,3 +194,19 @@ def test_a_price_in_percent_is_refused(cluster, face_value, right, defaulted):
     quote = {"by": HOLDER, "answers": request, "side": "sell", "lot": 2, **terms}
     assert refusal(market.send_quote, **quote, price="99.5") == "risk_not_accepted"
     market.send_quote(**quote, price=right).check()
+
+
+@pytest.mark.parametrize("cfi", ["ESVUFR", "EPNRFR", "DBFUFR"])
+def test_only_an_ordinary_share_may_be_priced_far_above_its_face_value(cluster, cfi):
+    ledger = cluster.ledger()
+    asset, market = security(ledger), ledger.market
+    terms = {"nature": "native", "mic": "", "ticker": cfi, "currency": "CNY", "governing_law": "CN"}
+    market.describe(
+        by="CSDC", asset=asset, cfi=cfi, issue_size=0, issue_day="2031-03-03", maturity_day="none", **terms
+    ).check()
+    market.set_face_value(by="CSDC", asset=asset, face_value="1").check()
+    value = {"by": "CSDC", "name": f"{asset}/{CASH}", "day": "2031-03-03", "value": "12.5"}
+    if cfi == "ESVUFR":
+        market.publish_value(**value).check()
+    else:
+        assert refusal(market.publish_value, **value) == "risk_not_accepted"
