@@ -5,7 +5,7 @@ import pytest
 from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.primitives.market.contracts import PublishValue
 from tests.market.features.contracts.contracts import run
-from tests.market.features.contracts.test_fixing_days import FRIDAY, MONDAY, SATURDAY, SUNDAY, bought, close, gain
+from tests.market.features.contracts.fixing_days import FRIDAY, MONDAY, SATURDAY, SUNDAY, bought, close, gain
 from tests.market.market_world import account, founded
 from tests.market.trading import at
 
