@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, sync
+from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, accept_risk, connect, sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.market.index.past import Past
@@ -110,9 +110,12 @@ async def test_the_index_of_a_development_cluster_asks_its_node_too(tmp_path, mo
         ledger = await cluster.ledger("broker-1")
         index = await connect_index(ledger.client)
         (tmp_path / "sitecustomize.py.on").touch()
-        (
-            await ledger.do("set_policy", account="broker-1", policy=f"1 of {Keypair.generate().checked_public_key}")
-        ).check()
+        with accept_risk():
+            (
+                await ledger.do(
+                    "set_policy", account="broker-1", policy=f"1 of {Keypair.generate().checked_public_key}"
+                )
+            ).check()
 
         async def poll():
             while await index.index_status():  # noqa: ASYNC110

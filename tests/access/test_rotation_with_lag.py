@@ -6,7 +6,7 @@ import socket
 import pytest
 import trio
 
-from p2pledger import Cluster, KeyFile, Keypair, connect
+from p2pledger import Cluster, KeyFile, Keypair, accept_risk, connect
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.events import Events
 from p2pledger.cluster.readers import decision
@@ -29,7 +29,8 @@ def connect_with(cluster, *keys):
 
 async def set_keys(ledger, *keys):
     policy = f"1 of {', '.join(each.checked_public_key for each in keys)}"
-    (await ledger.do("set_policy", account=MEMBER, policy=policy)).check()
+    with accept_risk():
+        (await ledger.do("set_policy", account=MEMBER, policy=policy)).check()
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from p2pledger import Draft, InvalidInput, Keypair, accept_risk, sync
 from p2pledger.client.access.cards import InstitutionCard
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.api import references
-from p2pledger.primitives.keys import parse_public_key
+from p2pledger.primitives.keys import format_public_key, parse_public_key
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.schema.forms import SigningPolicy
@@ -83,9 +83,9 @@ def test_the_library_refuses_a_key_that_may_be_mistyped(cluster, operation):
             with pytest.raises(InvalidInput) as caught:
                 call(operation, policy=policy, **fields)
             assert caught.value.code == code
-    checked = ledger.operation(operation, policy=f"2 of {own},{NEW.checked_public_key}:2", **fields)
+    checked = ledger.operation(operation, policy=f"1 of {own},{NEW.checked_public_key}:2", **fields)
     with accept_risk():
-        plain = ledger.operation(operation, policy=f"2 of {own},{NEW.public_key.hex()}:2", **fields)
+        plain = ledger.operation(operation, policy=f"1 of {own},{NEW.public_key.hex()}:2", **fields)
     assert dict(checked.policy.keys) == dict(plain.policy.keys) == {bytes.fromhex(own): 1, NEW.public_key: 2}
 
 
@@ -177,3 +177,26 @@ def test_one_wrong_card_cannot_lock_an_account(cluster, p2pledger, tmp_path):
     assert (refused.code, "rotated key back in force" in refused.talk) == (2, True)
     assert change(2, ann, ben, cleo).code == 0
     assert keys_of(cluster, "broker-5") == {ann, ben, cleo}
+
+
+def test_the_library_refuses_a_wrong_or_rotated_key(cluster, p2pledger, tmp_path):
+    office = directory_of(cluster, tmp_path / "office", "broker-7")
+    [own], [foreign] = (map(format_public_key, keys_of(cluster, each)) for each in ("broker-7", "broker-8"))
+
+    def require_refused(ledger, policy, risk):
+        fields = {"account": "broker-7", "policy": policy}
+        for call in (ledger.draft_of, ledger.all_of, ledger.each_of, ledger.request_approval):
+            with pytest.raises(InvalidInput, match=risk) as caught:
+                call([("set_policy", fields)])
+            assert caught.value.code == "risk_not_accepted"
+
+    with sync.connect(office) as ledger:
+        require_refused(ledger, f"1 of {NEW.checked_public_key}", "would be locked")
+        require_refused(ledger, f"2 of {own}, {NEW.checked_public_key}", "would be locked")
+        require_refused(ledger, f"1 of {own}, {foreign}", "member broker-8")
+        assert p2pledger("keys", "rotate", "broker-7", "--overlap", 0, "-d", office).code == 0
+        [new] = keys_of(cluster, "broker-7")
+        require_refused(ledger, f"1 of {format_public_key(new)}, {own}", "rotated key back in force")
+        KeyFile("safe", NEW).save(office / "keys" / "safe.json")
+        ledger.do("set_policy", account="broker-7", policy=f"1 of {NEW.checked_public_key}").check()
+    assert keys_of(cluster, "broker-7") == {NEW.public_key}

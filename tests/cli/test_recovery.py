@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger import sync
+from p2pledger import accept_risk, sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.client import NodeRefused, RequestFailed
 from p2pledger.client.api.index import connect_index
@@ -83,7 +83,8 @@ def test_the_past_is_read_by_the_keys_and_roles_of_today(cluster: sync.Cluster, 
     public = p2pledger("keys", "new", new, "--name", "broker-3", "--json").values["checked_public_key"]
     with alone(cluster, "broker-3") as old, alone(cluster, "audit") as auditor:
         assert past_views(old, "broker-3", height) == past_views(auditor, "audit", height) == ["told"] * 2
-        old.do("set_policy", account="broker-3", policy=f"1 of {public} version 2").check()
+        with accept_risk():
+            old.do("set_policy", account="broker-3", policy=f"1 of {public} version 2").check()
         everybody.do(
             "register_party", sponsor="admin", party="audit", name="audit", country="CN", roles="investor"
         ).check()

@@ -342,7 +342,6 @@ def send_operation(
 
     import trio
 
-    from p2pledger.cli.shared.policy_risks import confirm_policy
     from p2pledger.cli.shared.views import plain_of
     from p2pledger.cli.trading.book import progress_text
     from p2pledger.client.access.directory import ClusterState
@@ -385,7 +384,6 @@ def send_operation(
             operation = await amend(client, operation)
         [operation] = await with_confirmed_terms(client, [operation], [texts])
         [operation] = await with_expected_terms(client, [operation], is_draft=for_approval or draft is not None)
-        await confirm_policy(client, operation, names)
         await warn_of_rivals(client, [operation], warn)
         return operation, names
 

@@ -474,7 +474,9 @@ class LedgerBase:
         plan, say, salt = lookup_plan(name), ignore_note, os.urandom(16)
         operation = try_parse_operation(name, plain, names, say, salt) if plan.is_self_contained else None
         if operation is None:
-            plain, names = await expand_references(self.client, names, name, plain)
+            if plan.name == "set_policy":  # Another process may have made or rotated a key since the last read.
+                names = replace(names, keys=self._resolver.read_key_files())
+            plain, names = await expand_references(self.client, names, name, plain, self._resolver.keypairs)
             operation = try_parse_operation(name, plain, names, say, salt) or parse_with_defaults(
                 name, plain, lambda fields: parse_operation(name, fields, replace(names, say=say), salt)
             )

@@ -3,6 +3,9 @@
 The ledger takes any 32 bytes as a key, because a key may be in a safe, or with a clerk who signs later. So only the
 client can see a typing error, which would lock the account. A key is trusted if it comes from a key file or a card, has
 its check digits, or is already in the account's policy.
+
+Check digits only show that a key was copied correctly, and it may still be the wrong one. A key is known to work if the
+client has its secret, or if the account has it already.
 """
 
 from __future__ import annotations
@@ -10,11 +13,13 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, cast
 
-from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.upgrade_risks import confirm_risk
+from p2pledger.engine.signers.retired import current_path
 from p2pledger.primitives.chain.transactions import Open, SetPolicy
 from p2pledger.primitives.keys import has_valid_sum, parse_public_key
 from p2pledger.primitives.notation.operations import parse_field
@@ -23,6 +28,7 @@ from p2pledger.primitives.schema.forms import Account, SigningPolicy, operation_
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries
+    from p2pledger.primitives.chain.genesis import Genesis
     from p2pledger.primitives.notation.values import Names
 
 _WRITTEN_KEY: Final = re.compile(r"(?<![^\s,])(?P<key>[0-9a-fA-F]{64})(?P<check>-[0-9a-fA-F]+)?(?![^\s,:])")
@@ -30,10 +36,13 @@ _MAX_SHOWN_ACCOUNTS: Final = 10
 _RECOVERIES: Final = ("start_recovery", "order_recovery")
 
 
-async def with_checked_policy(client: Queries, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+async def with_checked_policy(
+    client: Queries, names: Names, operation: str, fields: dict[str, Any], held_keys: Collection[bytes]
+) -> dict[str, Any]:
     """Return an operation's fields with the policy in its plain notation, and with the version of ``set_policy``.
 
-    Raises InvalidInput ``bad_key``, or ``risk_not_accepted`` if a key may be mistyped or a removed one stays in force.
+    ``held_keys`` are the keys that the client can sign with, besides its key files. Raises InvalidInput ``bad_key``, or
+    ``risk_not_accepted`` if a key may be wrong or rotated out, or a removed one stays in force.
     """
     if not isinstance(written := fields.get("policy"), str):
         return fields
@@ -50,10 +59,16 @@ async def with_checked_policy(client: Queries, names: Names, operation: str, fie
             "Give the key as 'p2pledger keys show' prints it for policies, which is Keypair.checked_public_key, "
             "or give its card or the name of its key file",
         )
+    kept = dict(before.keys) if before and operation == operation_name(SetPolicy) else {}
+    new = {key: weight for key, weight in policy.keys if key not in kept}
+    _confirm_no_retired_key(new, names)
     if operation in _RECOVERIES:
         await _confirm_recovery(client, account, policy)
     if before is None or operation != operation_name(SetPolicy):
         return {**fields, "policy": text}
+    unproven = {key: weight for key, weight in new.items() if key not in held_keys and key not in names.keys.values()}
+    _confirm_no_founders_key(cast(Client, client).genesis, account, unproven)
+    _confirm_spare_keys(policy, unproven)
     if others := await _find_other_accounts(client, account, dict(before.keys).keys() - dict(policy.keys).keys()):
         confirm_risk(
             f"a removed key would still sign for the party's other accounts: {_listed(others)}",
@@ -83,6 +98,33 @@ def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:
         elif bytes.fromhex(found["key"]) not in known:
             unchecked.append(parse_public_key(found[0]))
     return unchecked
+
+
+def _confirm_no_retired_key(new: dict[bytes, int], names: Names) -> None:
+    """``load_keys`` lists a key that a rotation has replaced under the name of its file."""
+    retired = {name: key for name, key in names.keys.items() if current_path(Path(name)) != Path(name)}
+    current = {key for name, key in names.keys.items() if name not in retired}
+    for name, key in retired.items():
+        if key in new and key not in current:
+            risk = f"the policy would put a rotated key back in force: {name}"
+            confirm_risk(risk, "Use the owner's present card, since a card from before the rotation has the old key")
+
+
+def _confirm_no_founders_key(genesis: Genesis, account: bytes, unproven: dict[bytes, int]) -> None:
+    for member in genesis.members:
+        if member.account != account and any(key in unproven for key, _ in member.policy.keys):
+            confirm_risk(f"a key of the member {member.name} would sign for this account", "Check the cards")
+
+
+def _confirm_spare_keys(policy: Policy, unproven: dict[bytes, int]) -> None:
+    total_weight = sum(weight for _, weight in policy.keys)
+    for key, weight in unproven.items():
+        if total_weight - weight < policy.threshold:
+            confirm_risk(
+                f"the account would be locked if the new key {key.hex()[:16]} is wrong or lost",
+                "List a further key, so that the others suffice without it. Or add the key first, and require it once "
+                "it has signed",
+            )
 
 
 async def _confirm_recovery(client: Queries, party: bytes, policy: Policy) -> None:

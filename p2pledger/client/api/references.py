@@ -7,7 +7,7 @@ several records is refused with the candidates. ``Names.say`` reports each recor
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import lru_cache
@@ -250,11 +250,12 @@ def lookup_plan(operation: str) -> LookupPlan:
 
 
 async def expand_references(
-    client: Queries, names: Names, operation: str, fields: Mapping[str, Any]
+    client: Queries, names: Names, operation: str, fields: Mapping[str, Any], held_keys: Collection[bytes] = ()
 ) -> tuple[dict[str, Any], Names]:
     """Expand the identifier prefixes and references in an operation's fields.
 
-    Return the fields, and ``names`` extended with the accounts that they mention.
+    Return the fields, and ``names`` extended with the accounts that they mention. ``held_keys`` are the keys that the
+    client can sign with, for the checks of a new policy.
     """
     plan, given = lookup_plan(operation), dict(fields)
     names = await names_with_accounts(client, names, [given.get(field) for field in plan.account_fields])
@@ -290,7 +291,7 @@ async def expand_references(
     if plan.name in _WITH_POLICY:
         from p2pledger.client.api.new_keys import with_checked_policy
 
-        given = await with_checked_policy(client, names, plan.name, given)
+        given = await with_checked_policy(client, names, plan.name, given, held_keys)
     if plan.name in _POSTING:
         from p2pledger.client.api.order_disclosure import require_no_posted_order
 

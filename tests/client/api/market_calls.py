@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 import trio
 
-from p2pledger import Cluster, Keypair, Ledger
+from p2pledger import Cluster, Keypair, Ledger, accept_risk
 from p2pledger.primitives.errors import P2PLedgerError
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
@@ -23,6 +23,12 @@ def new_key():
 
 def policy(key, version=1):
     return f"1 of {key.checked_public_key} version {version}"
+
+
+async def hand_over(ledger, account, key, version):
+    """Give an account to a key that this ledger need not have."""
+    with accept_risk():
+        return (await ledger.do("set_policy", account=account, policy=policy(key, version))).check()
 
 
 async def ledger_with(cluster, *keys, node=""):

@@ -12,10 +12,10 @@ from tests.client.api.market_calls import (
     BOND,
     CASH,
     bonds,
+    hand_over,
     ledger_with,
     local_cluster,
     new_key,
-    policy,
     register,
     requests_of,
     send_transfer,
@@ -85,9 +85,9 @@ async def test_each_call_reads_the_keys_again():
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
         items = [transfer_call("broker-4", source=f"broker-{number}") for number in (1, 2, 3)]
         assert all(outcome.ok for outcome in await ledger.each_of(items))
-        (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+        await hand_over(other, "broker-1", key, 2)
         assert all(outcome.ok for outcome in await ledger.each_of(items))
-        (await other.do("set_policy", account="broker-2", policy=policy(new_key(), 2))).check()
+        await hand_over(other, "broker-2", new_key(), 2)
         with requests_of(ledger) as requests, pytest.raises(InvalidInput) as refused:
             await ledger.each_of(items)
         assert (refused.value.code, refused.value.where, requests["submit"]) == ("no_key", "item 2", 0)

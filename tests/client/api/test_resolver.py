@@ -17,6 +17,7 @@ from tests.client.api.market_calls import (
     CASH,
     bonds,
     gather,
+    hand_over,
     ledger_with,
     local_cluster,
     new_key,
@@ -121,7 +122,7 @@ async def test_names_and_keys_are_right_after_a_failover():
         cluster.pause(lost)
         await register(other, "Alice Brown", first)
         second = await register(other, "Alice")
-        (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+        await hand_over(other, "broker-1", key, 2)
         assert all(
             each.ok for each in await gather(send_transfer(ledger, "Alice", 5), send_transfer(ledger, once="T-1"))
         )
@@ -156,10 +157,10 @@ async def test_a_call_signs_with_the_present_keys_or_sends_nothing(tmp_path):
         before = await bonds(other, "broker-2")
         async with p2pledger.connect(cluster.directory, keys=keys[:1], **options) as ledger:
             (await send_transfer(ledger)).check()
-            (await other.do("set_policy", account="broker-1", policy=policy(keys[0], 2))).check()
+            await hand_over(other, "broker-1", keys[0], 2)
             outcome = (await send_transfer(ledger, once="T-1")).check()
 
-            (await other.do("set_policy", account="broker-1", policy=policy(keys[1], 3))).check()
+            await hand_over(other, "broker-1", keys[1], 3)
             for error in await gather(send_transfer(ledger), send_transfer(ledger, once="T-2")):
                 assert error.code == "no_key"
             assert not ledger.client.unfinished
@@ -286,7 +287,7 @@ async def test_a_payment_that_settled_with_new_keys_is_not_replaced_after_a_cras
         async with p2pledger.connect(cluster.directory, **options) as ledger:
             (await send_transfer(ledger)).check()
             before = await bonds(ledger, "broker-2")
-            (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+            await hand_over(other, "broker-1", key, 2)
             paid = (await send_transfer(ledger, once="T-1")).check()
         outbox.write_bytes(outbox.read_bytes()[:-1])  # The outcome has not reached the disk.
         for _ in range(15):
@@ -320,12 +321,12 @@ async def test_a_call_that_raised_no_key_leaves_nothing_that_can_settle():
         ledger, other = await cluster.ledger(), await ledger_with(cluster, key)
         (await send_transfer(ledger)).check()
         before = await bonds(ledger, "broker-2")
-        height = (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check().height
+        height = (await hand_over(other, "broker-1", key, 2)).height
         [refused] = await gather(send_transfer(ledger))
         assert refused.code == "no_key"
         last = await other.client.final_height()
         pages = [await other.client.transactions(at) for at in range(height + 1, last + 1)]
-        (await other.do("set_policy", account="broker-1", policy=policy(people.keypair("broker-1"), 3))).check()
+        await hand_over(other, "broker-1", people.keypair("broker-1"), 3)
         (await send_transfer(ledger)).check()
         await other.client.submit_and_wait([line.signed for page in pages for line in page.lines])
         assert await bonds(ledger, "broker-2") == before + 1
@@ -361,7 +362,7 @@ async def test_finish_does_not_give_a_running_call_the_refusal_of_its_former_key
 
         for number, key in enumerate(keys):
             (await send_transfer(ledger)).check()
-            (await other.do("set_policy", account="broker-1", policy=policy(key, number + 2))).check()
+            await hand_over(other, "broker-1", key, number + 2)
             before = await bonds(other, "broker-2")
             outcome, _ = await gather(send_transfer(ledger, once=f"T-{number}"), finish_after(0.001 * (number + 1)))
             assert (outcome.reason, await bonds(ledger, "broker-2")) == (Reason.OK, before + 1)

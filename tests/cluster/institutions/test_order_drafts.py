@@ -124,12 +124,15 @@ def test_a_node_stores_no_order_that_its_target_could_read_there(closed: Market)
 
 
 def test_a_drafted_change_of_keys_names_no_account_to_a_stranger(closed: Market) -> None:
-    change = {"account": "Birch", "policy": f"1 of {Keypair.generate().checked_public_key}"}
+    first, second = (Keypair.generate().checked_public_key for _ in range(2))
+    change = {"account": "Birch", "policy": f"1 of {first}, {second}"}
     with served(closed.folder("A")) as web:
         web.reach(1)
         status, problem = post_by_http(closed, web, "Elm", "set_policy", **change)
         assert (status, "may not read the keys" in problem["detail"]) == (403, True)
         assert post_by_http(closed, web, "Birch", "set_policy", **change)[0] == 200
+        _, problem = post_by_http(closed, web, "Birch", "set_policy", account="Birch", policy=f"1 of {first}")
+        assert (problem["code"], "would be locked" in problem["detail"]) == ("risk_not_accepted", True)
 
 
 def put_court_in_custody(closed: Market) -> None:

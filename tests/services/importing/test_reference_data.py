@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from typer.testing import CliRunner
 
-from p2pledger import KeyFile, Keypair, sync
+from p2pledger import KeyFile, Keypair, accept_risk, sync
 from p2pledger.cli.app import app
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
@@ -136,7 +136,10 @@ def test_a_customers_key_does_not_stand_in_for_a_clerks_firm(cluster, tmp_path, 
     load(cluster.directory, parties=parties, instruments=INSTRUMENTS + MONEY, holdings=holdings).check()
     home, ledger = directory_of(cluster, tmp_path / "clerk", "broker-1", "Carla"), cluster.ledger()
     keys = KeyFile.load(home / "keys/broker-1.json").keypair, Keypair.generate()
-    ledger.do("set_policy", account="broker-1", policy="2 of " + ", ".join(x.checked_public_key for x in keys)).check()
+    with accept_risk():
+        ledger.do(
+            "set_policy", account="broker-1", policy="2 of " + ", ".join(x.checked_public_key for x in keys)
+        ).check()
     trades = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency,party\n"
     (path := tmp_path / "sales.csv").write_text(
         f"{trades}1,{TODAY},{TODAY},broker-1/Dario,broker-2,{SHARE},3,300,CNY,broker-1/Dario\n"

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger import sync
+from p2pledger import accept_risk, sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.cluster.index_folder import folder_of
@@ -88,9 +88,13 @@ def office(driver, tmp_path):
         ledger, first_tab = cluster.ledger(), driver.current_window_handle
         assert all(each.check() for each in ledger.each_of(steps))
         names = [{"key": each.hex(), "name": name.title()} for name, each in KEYS.items()]
-        done = ledger.do(
-            "set_policy", account=US, key_names=names, policy=f"2 of {', '.join(map(format_public_key, KEYS.values()))}"
-        ).check()
+        with accept_risk():
+            done = ledger.do(
+                "set_policy",
+                account=US,
+                key_names=names,
+                policy=f"2 of {', '.join(map(format_public_key, KEYS.values()))}",
+            ).check()
         with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web:
             web.reach(done.height)
             for name in KEYS:
@@ -299,7 +303,8 @@ def test_an_import_is_a_table_of_trades_and_other_steps_show_their_terms(closed,
     offered = {"security": BOND, "quantity": 100, "price": "99.5", "money": CASH, "closes_ms": "3d"}
     offering = closed.ledger().do("open_offering", by="CCDC", registration="R-1", **offered).check().made
     subscription = "subscribe", {"investor": US, "offering": offering, "quantity": 30}
-    request = ledger.request_approval([*steps, ("cast_ballot", ballot), ("set_policy", policy), subscription])
+    with accept_risk():
+        request = ledger.request_approval([*steps, ("cast_ballot", ballot), ("set_policy", policy), subscription])
     with office(closed, [side(US, "A-9", 8, "790")]) as desk:
         ann, token = desk.ann, bearer(desk.web, key("ann"), "ann")
         name = desk.web.get(f"lookup?assets={BOND}", **token)["assets"][0]["asset_name"]
