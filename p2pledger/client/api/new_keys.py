@@ -69,7 +69,13 @@ async def with_checked_policy(
     unproven = {key: weight for key, weight in new.items() if key not in held_keys and key not in names.keys.values()}
     _confirm_no_founders_key(cast(Client, client).genesis, account, unproven)
     _confirm_spare_keys(policy, unproven)
-    if others := await _find_other_accounts(client, account, dict(before.keys).keys() - dict(policy.keys).keys()):
+    try:
+        others = await _find_other_accounts(client, account, kept.keys() - dict(policy.keys).keys())
+    except RequestFailed as error:
+        if error.code != "not_entitled":  # Somebody else writes the draft, for a signer who cannot connect.
+            raise
+        others = []
+    if others:
         confirm_risk(
             f"a removed key would still sign for the party's other accounts: {_listed(others)}",
             "Change their policies first, or replace your own key in all accounts with 'p2pledger keys rotate'",
@@ -128,23 +134,33 @@ def _confirm_spare_keys(policy: Policy, unproven: dict[bytes, int]) -> None:
 
 
 async def _confirm_recovery(client: Queries, party: bytes, policy: Policy) -> None:
-    """Refuse to recover a party while a replaced key would stay in force in another of its accounts."""
+    """Refuse to recover a party while a replaced key would, or might, stay in force in another of its accounts."""
     try:
-        present = (await client.recovery(party)).statement.keys  # Unlike the account, it shows suspended keys.
+        exposed = await _find_exposed_accounts(client, party, policy)
     except RequestFailed as error:
         if error.code != "not_entitled":
             raise
+        confirm_risk(
+            "a replaced key may still sign for the party's other accounts, which you may not read",
+            "Ask the owner whether it has other accounts, and start their recoveries first",
+        )
         return
-    replaced, exposed = {each.key for each in present} - dict(policy.keys).keys(), []
-    for account in await _find_other_accounts(client, party, replaced):
-        pending = [line for line in (await client.recovery(account)).statement.latest if line.status == "pending"]
-        if not pending or any(each.key in replaced for each in pending[0].keys):
-            exposed.append(account)
     if exposed:
         confirm_risk(
             f"a replaced key would still sign for the party's other accounts: {_listed(exposed)}",
             "Start their recoveries first, or change their policies",
         )
+
+
+async def _find_exposed_accounts(client: Queries, party: bytes, policy: Policy) -> list[bytes]:
+    """Return the party's other accounts that have a replaced key, and no pending recovery that removes it."""
+    present = (await client.recovery(party)).statement.keys  # Unlike the account, it shows suspended keys.
+    replaced, exposed = {each.key for each in present} - dict(policy.keys).keys(), []
+    for account in await _find_other_accounts(client, party, replaced):
+        pending = [line for line in (await client.recovery(account)).statement.latest if line.status == "pending"]
+        if not pending or any(each.key in replaced for each in pending[0].keys):
+            exposed.append(account)
+    return exposed
 
 
 def _listed(accounts: list[bytes]) -> str:
@@ -162,7 +178,6 @@ async def _find_other_accounts(client: Queries, party: bytes, keys: set[bytes]) 
                 "the node's release cannot check whether a removed key still signs for the party's other accounts",
                 "Upgrade the node, or check the policies of those accounts yourself",
             )
-        elif error.code != "not_entitled":  # Somebody else writes the draft, for a signer who cannot connect.
-            raise
-        return []
+            return []
+        raise
     return [line.account for line in lines if line.account != party and any(each.key in keys for each in line.keys)]

@@ -30,6 +30,7 @@ from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.recovery import OrderRecovery, StartRecovery
 from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.views import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
@@ -50,6 +51,7 @@ __all__ = ["RESOURCES"]
 _MOST_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures", "once")
 """The terms that only a draft file can set, not a JSON body."""
+_KEY_CHANGES: Final = (SetPolicy, StartRecovery, OrderRecovery)
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 _ORDER_WARNING: Final = (
     "this node's operator, regulators and auditors can read this order before it takes effect; in an open network, so "
@@ -259,7 +261,7 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
                 hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
                 raise InvalidInput(f"{named[:80]!r} is not an identifier", hint=hint, code="bad_field")
         # Likewise, it would name the party's other accounts that have a removed key.
-        if operation_kind(name) is SetPolicy and isinstance(account := fields.get("account"), str):
+        if operation_kind(name) in _KEY_CHANGES and isinstance(account := fields.get("account"), str):
             await errand.look(partial(_require_reader_of, account))
     return found
 

@@ -198,3 +198,18 @@ def test_an_open_network_refuses_posting_and_a_file_stays_private(market: Market
     market.at("FSA", *FREEZE, "--party", "Birch", "--draft", file := tmp_path / "again.draft")
     done = market.tried("FSA", "draft", "post", file, "--by", "FSA")
     assert (done.code, "open network" in done.talk, posted(market)) == (2, True, [])
+
+
+def test_a_guardian_who_cannot_check_the_other_accounts_accepts_the_risk(closed: Market) -> None:
+    with sync.connect(closed.home / "Birch") as owner:
+        owner.market.set_recovery(account="Birch", guardians="Elm", threshold=1, lock_hours=48).check()
+    new = Keypair.generate().checked_public_key
+    fields = {"account": "Birch", "guardians": "Elm", "policy": f"1 of {new}"}
+    with sync.connect(closed.home / "Elm") as guardian, pytest.raises(InvalidInput, match="which you may not read"):
+        guardian.market.start_recovery(**fields)
+    with served(closed.folder("A")) as web:
+        web.reach(1)
+        assert post_by_http(closed, web, "Elm", "start_recovery", **fields)[0] == 403
+    start = ("account", "recovery", "start", "Birch", "--by", "Elm", "--new-key", new)
+    assert closed.tried("Elm", *start, "--json").values["code"] == "risk_not_accepted"
+    assert closed.tried("Elm", *start, "--accept-risk").code == 0
