@@ -295,10 +295,13 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
     return await errand.answer(remove)
 
 
-async def send(errand: Errand, id: Digest, seconds: Seconds = 30, separate: bool = False) -> OutcomeAnswer:
+async def send(
+    errand: Errand, id: Digest, seconds: Seconds = 30, separate: bool = False, accept_risk: bool = False
+) -> OutcomeAnswer:
     """Submit a fully signed draft, and wait up to ``seconds`` for finality.
 
-    A deal whose terms a signer has booked is refused, unless ``separate`` declares a further one.
+    A deal whose terms a signer has booked is refused, unless ``separate`` declares a further one. A hash lock's
+    claim that may fail is refused, unless ``accept_risk`` is true.
     """
 
     def stored(look: ReadContext) -> Draft:
@@ -322,7 +325,7 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30, separate: bool
     if batches and not separate:
         errand.require_height(await client.final_height())  # The index may lack the newest booking.
         await errand.look(require_new)
-    return await delivered(errand, signed, seconds)
+    return await delivered(errand, signed, seconds, accept_risk=accept_risk)
 
 
 def _is_edited(body: bytes, shown: dict[str, Any]) -> bool:

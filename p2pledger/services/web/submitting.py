@@ -5,9 +5,10 @@ An outcome is reported when the node pushes it. Only the shortfalls of a refusal
 
 from __future__ import annotations
 
+import struct
 import time
 from base64 import b64decode
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from operator import itemgetter
@@ -15,6 +16,7 @@ from typing import Annotated, Final
 
 from p2pledger import core
 from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.hash_locks import confirm_claims
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.engine.node.priority import is_urgent
 from p2pledger.primitives.chain.genesis import Genesis
@@ -23,6 +25,8 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import verify
+from p2pledger.primitives.market.drafts import PostDraft
+from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.applications import Rejection, rejection_of
@@ -41,6 +45,10 @@ MAX_TRANSACTIONS: Final = 1_000
 """The maximum number of transactions in one request."""
 _MIN_WAIT_S: Final = 0.5
 _URGENT: Final = frozenset(kind.code for kind in MARKET_OPERATIONS if kind.is_urgent)
+_CLAIM_COSTS: Final = b"".join(
+    struct.pack(">II", code in (FulfilEscrow.code, PostDraft.code), 0) for code in range(256)
+)
+"""A cost table under which a transaction's work counts its operations that may publish a hash lock's secret."""
 _SHORT: Final = Reason.INSUFFICIENT_FREE.title
 _MANY_HINT: Final = 'Write {"transactions": ["BASE64", ...]}, each with the bytes that Transaction.sign returns'
 
@@ -74,15 +82,17 @@ class OutcomeList:
     lines: tuple[OutcomeAnswer, ...]
 
 
-async def submit(errand: Errand, seconds: Seconds = 30) -> OutcomeAnswer:
-    """Submit a signed transaction, and wait up to ``seconds`` for finality."""
-    return await delivered(errand, errand.body, seconds)
+async def submit(errand: Errand, seconds: Seconds = 30, accept_risk: bool = False) -> OutcomeAnswer:
+    """Submit a signed transaction, and wait up to ``seconds`` for finality. A hash lock's claim that may fail is
+    refused, since a block would publish its secret, unless ``accept_risk`` is true."""
+    return await delivered(errand, errand.body, seconds, accept_risk=accept_risk)
 
 
-async def submit_many(errand: Errand, seconds: Seconds = 30) -> OutcomeList:
+async def submit_many(errand: Errand, seconds: Seconds = 30, accept_risk: bool = False) -> OutcomeList:
     """Submit up to 1,000 independent signed transactions, and wait up to ``seconds`` for the finality of all. They may
-    execute in any order. If one is malformed, none is submitted."""
-    answer = OutcomeList(await _outcomes(errand, _listed(errand.body), seconds, is_list=True))
+    execute in any order. If one is malformed, none is submitted. The same holds for a hash lock's claim that may
+    fail, unless ``accept_risk`` is true."""
+    answer = OutcomeList(await _outcomes(errand, _listed(errand.body), seconds, accept_risk=accept_risk, is_list=True))
     await _write(errand, answer.lines, OutcomeList)
     return answer
 
@@ -101,20 +111,22 @@ async def simulate(errand: Errand) -> OutcomeAnswer:
     return await errand.answer(lambda look: _with_shortfalls(look, line, errand.body))
 
 
-async def delivered(errand: Errand, data: bytes, seconds: int) -> OutcomeAnswer:
+async def delivered(errand: Errand, data: bytes, seconds: int, *, accept_risk: bool) -> OutcomeAnswer:
     """Submit a signed transaction, and return its outcome within ``seconds``."""
-    [answer] = await _outcomes(errand, [data], seconds)
+    [answer] = await _outcomes(errand, [data], seconds, accept_risk=accept_risk)
     await _write(errand, (answer,), itemgetter(0))
     return answer
 
 
 async def _outcomes(
-    errand: Errand, transactions: Sequence[bytes], seconds: int, *, is_list: bool = False
+    errand: Errand, transactions: Sequence[bytes], seconds: int, *, accept_risk: bool, is_list: bool = False
 ) -> tuple[OutcomeAnswer, ...]:
     begun_s = time.monotonic()
-    given = _identified(transactions, errand.desk.genesis, is_list=is_list)
+    given, claiming = _identified(transactions, errand.desk.genesis, is_list=is_list)
     _require_equal_copies(given)
     with errand.desk.room_for(given, guest=errand.guest):
+        if not accept_risk:
+            await _require_safe_claims(errand, claiming, is_list=is_list)
         note(outcomes=[(each.id, "pending") for each in given])
         found = await errand.desk.deliver(given, seconds + _MIN_WAIT_S)
     took_s = round(time.monotonic() - begun_s, 4)
@@ -150,6 +162,18 @@ async def _write(
         errand.write(response(lines), block)
 
 
+async def _require_safe_claims(errand: Errand, transactions: Mapping[int, bytes], *, is_list: bool) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if a transaction may publish a secret without claiming its hash lock."""
+    for number, data in transactions.items():
+        try:
+            await confirm_claims(await errand.desk.client(), _signed(data).transaction.operations)
+        except InvalidInput as error:
+            error.where = f"transactions[{number}]" if is_list else ""
+            if error.code == "risk_not_accepted":
+                error.hint = "Nothing was submitted. If the secret is public already, add ?accept_risk=true"
+            raise
+
+
 def _require_equal_copies(given: Sequence[OutboxEntry]) -> None:
     """Refuse differing copies of a transaction. Its identifier omits the signatures, so they would share an outcome."""
     first: dict[bytes, bytes] = {}
@@ -183,14 +207,23 @@ def _listed(body: bytes) -> list[bytes]:
     return transactions
 
 
-def _identified(transactions: Sequence[bytes], genesis: Genesis, *, is_list: bool) -> list[OutboxEntry]:
-    """Check the form of signed transactions, and compute their identifiers. The node validates the rest."""
+def _identified(
+    transactions: Sequence[bytes], genesis: Genesis, *, is_list: bool
+) -> tuple[list[OutboxEntry], dict[int, bytes]]:
+    """Check the form of signed transactions, and compute their identifiers. The node validates the rest.
+
+    Also return the transactions that may publish a secret, by their place. Only those need to be decoded.
+    """
     columns, faults = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))
     if faults:  # Some may be well-formed, such as those of another network. They get the node's refusal.
         place = "transactions[{}]" if is_list else ""
-        return [OutboxEntry(_signed(data, place.format(at)).id, data) for at, data in enumerate(transactions)]
+        entries = [OutboxEntry(_signed(data, place.format(at)).id, data) for at, data in enumerate(transactions)]
+        return entries, dict(enumerate(transactions))
     ids, overtakes = columns.ids, is_urgent(columns, _URGENT)
-    return [OutboxEntry(ids[32 * at : 32 * at + 32], data, is_urgent=overtakes) for at, data in enumerate(transactions)]
+    entries = [
+        OutboxEntry(ids[32 * at : 32 * at + 32], data, is_urgent=overtakes) for at, data in enumerate(transactions)
+    ]
+    return entries, {at: transactions[at] for at, count in enumerate(columns.work(_CLAIM_COSTS)) if count}
 
 
 def _signed(data: bytes, where: str = "") -> SignedTransaction:
