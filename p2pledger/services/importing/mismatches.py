@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.responses.matching import TradeBreak
 from p2pledger.services.importing.booking import Trade, reference_salt
 from p2pledger.services.importing.instructions import PENDING
@@ -33,7 +34,12 @@ async def _fetch_breaks(market: Market, sender: bytes) -> dict[bytes, TradeBreak
     """Return a sender's breaks by reference and trade date, which also identify a side from another interface."""
     if sender in market.absent:
         return {}
-    lines = (await fetch_all_pages(partial(market.client.trade_breaks, sender))).statement.lines
+    try:
+        lines = (await fetch_all_pages(partial(market.client.trade_breaks, sender))).statement.lines
+    except RequestFailed as error:
+        if error.code != "not_entitled":
+            raise
+        return {}  # In a closed network the session reads as only one of the directory's parties.
     return {
         reference_salt(line.ours.own_reference or line.ours.reference, line.ours.trade_day): line
         for line in lines
