@@ -39,14 +39,17 @@ headers.Authorization = `Bearer ${join(sign(null, join("p2pl.wt1", claim), key),
 const fields = { source, target, asset, amount: `${units} units` };
 const draft = await call("POST", "drafts", { operations: [{ operation: "transfer", fields }] });
 
-// 2. Build the same body from our own terms. The node chooses only the expiry, the salt, and a fee within our limit.
+// 2. Build the same body from our own terms. The node chooses only the expiry, the salt, the stamp, and a fee within our limit.
 const file = await call("GET", `drafts/${draft.id}/file`);
 const saltEnd = file.indexOf(encode(hex(source))); // The fee payer follows the salt.
 const salt = file.subarray(saltEnd - 16, saltEnd);
 const [instrument, register] = asset.split("@");
 const transfer = [1, hex(source), hex(target), join(instrument.padEnd(12, "\0"), register.padEnd(4, "\0")), BigInt(units)];
+// From rules version 10 on, a draft ends with a stamp: operation 49, with a salt and a time. It moves nothing.
+const rest = file.subarray(file.indexOf(encode(transfer)) + encode(transfer).length);
+const stamps = rest[0] === 0x93 && rest[1] === 49 ? [[49, rest.subarray(4, 20), rest.readBigUInt64BE(21)]] : [];
 const fee = BigInt(draft.max_fee);
-const body = encode([1, hex(network_id), BigInt(draft.valid_until), salt, hex(source), fee, [transfer]]);
+const body = encode([1, hex(network_id), BigInt(draft.valid_until), salt, hex(source), fee, [transfer, ...stamps]]);
 const id = createHash("sha256").update(join("p2pl.tx1", body)).digest();
 if (id.toString("hex") !== draft.id || fee > BigInt(max_fee)) throw new Error("the draft is not our payment");
 
