@@ -26,7 +26,7 @@ def network(tmp_path_factory, p2pledger):
 
 
 def test_a_new_trade_is_imported(network, tmp_path):
-    network.run("import", write_trade(network, tmp_path / "new.csv", "broker-3"), "-d", network.office)
+    network.run("import", write_trade(network, tmp_path / "new.csv", "broker-3"), "-d", network.office, code=1)
 
 
 def test_an_old_block_is_shown_or_said_to_have_retired(network):

@@ -119,6 +119,7 @@ def test_a_clerks_followed_export_ends_at_its_withdrawal(market):
     pytest.importorskip("pyarrow.parquet")
     home, lake, clerk = market.home / "A", market.home / "clerks-lake", Keypair.generate()
     own = KeyFile.load(home / "keys/A.json").keypair.public_key.hex()
+    wait_until((home / "nodes/A/index/index.db").exists)
     with sync.connect(home) as ledger, closing(Past.beside(home / "nodes/A")) as past:
         ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True)
         ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()

@@ -121,7 +121,7 @@ _OFFERED = {"by": "broker-4", "security": NOTE, "quantity": 2, "price": 100, "mo
 
 
 def offering(ledger, _, **terms):
-    return ledger.do("open_offering", **_OFFERED, closes_ms="9h", **terms).check().made
+    return ledger.do("open_offering", **_OFFERED, salt=os.urandom(16).hex(), closes_ms="9h", **terms).check().made
 
 
 def auction(ledger, folder):
@@ -141,7 +141,7 @@ def campaign_under_vote(ledger, _):
         "upfront_percent": 0,
         "milestones": "launch,100,9d",
     }
-    made = ledger.do("open_campaign", **_OFFERED, **terms).check().made
+    made = ledger.do("open_campaign", **_OFFERED, salt=os.urandom(16).hex(), **terms).check().made
     for investor in A, B:
         ledger.do("subscribe", investor=investor, offering=made, quantity=1).check()
     wait_until(lambda: ledger.do("report_milestone", by="broker-4", campaign=made, milestone=1, report="ab" * 32).ok)

@@ -134,7 +134,8 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     more["market offer pay"] = ["--quote"]
     special["market offer pay"] = {"source": CASH, "asset": BOND, "payee": "broker-2"}
     more["book cancel-all"] = ["--book", "1", "--side", "sell"]
-    special |= {"book phase": {"phase": "call"}}
+    special |= {"book phase": {"phase": "call"}, "market terms": {"operation": "set_calendar"}}
+    more["market terms"] = ["name=CSDC"]
     special |= {"contract diff": {"first": "terms.json"}, "audit trail": {"what": BOND}}
 
     def words_of(path: tuple[str, ...], command: Any, tested: Any, name: str) -> list[str]:

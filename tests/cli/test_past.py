@@ -180,7 +180,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     ledger.market.call_vote(by="CCDC", salt=bytes(16), question="Extend?", assets=BOND, **dates).check()
     ledger.market.define(asset=_PRIVATE, kind="security", decimals=0, issuer="broker-7", name="Share").check()
     ledger.market.set_share_class(asset=_PRIVATE, name="Common", prefix="CS").check()
-    ledger.market.grant_options(asset=_PRIVATE, grant="EC-1", holder="broker-1", quantity=4, months=2).check()
+    ledger.market.grant_options(asset=_PRIVATE, grant="EC-1", holder="broker-1", quantity=4, months=2, price=0).check()
     ledger.market.issue(asset=_PRIVATE, target="broker-1", amount=9).check()
     ledger.market.restrict_transfers(by="broker-7", asset=_PRIVATE, money=CASH).check()
     sale = ledger.market.offer_sale(

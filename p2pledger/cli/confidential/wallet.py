@@ -130,13 +130,13 @@ def income(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.confidential.reading import all_pools, pool_of
+    from p2pledger.client.confidential.reading import all_pools
     from p2pledger.primitives.names import asset_id
 
     async def run() -> dict[str, str]:
         async with wallet_ledger(RemoteNetwork(directory, hides_lookups=True), [party], [asset], node) as ledger:
-            pool = pool_of((await all_pools(ledger.client))[1], asset_id(asset))
-            if pool.redemption and pool.units:
+            pool = (await all_pools(ledger.client))[1].get(asset_id(asset))
+            if pool is not None and pool.redemption and pool.units:
                 say(f"note: {asset} is redeemed. To take your notes' money in public: p2pledger confidential withdraw")
             amounts = await ledger.confidential_income(party, asset, pay_in_public=pay_in_public, timeout_s=timeout)
             return {money: f"{amount:f}" for money, amount in amounts.items()}

@@ -128,7 +128,7 @@ class StampDraft(Operation):
     code: ClassVar[int] = 49
     rules_version: ClassVar[int] = 10
     article = _ANSWERING_ARTICLE
-    command = Command("tx raw stamp-draft", "See '--draft', which adds it.")
+    command = Command("account approval raw stamp-draft", "See '--draft', which adds it.")
     runs_in_stop = True
     winds_down = True
 

@@ -94,8 +94,11 @@ def test_amounts_count_whole_units_and_comments_change_nothing(web: Web, token: 
     assert fields(commented)["amount"] == "50.00"
     tagged = body("transfer", TRANSFER).replace('"operation', '"request_id": 7, "operation')
     assert fields(tagged)["amount"] == "50.00"
-    for written in ("5.00", "500 units", 500, "500"):  # Every release counts smallest units in a plain tolerance.
+    for written in ("5.00", "500 units"):
         assert fields(body("instruct", INSTRUCT, tolerance=written))["tolerance"] == "5.00"
+    for written in (500, "500"):
+        ambiguous = body("instruct", INSTRUCT, tolerance=written).encode()
+        assert web.post("drafts", ambiguous, status=400, **token)["code"] == "bad_amount"
     assert fields(body("place_offer", OFFER, expires_ms=1_900_000_000_000))["expires_ms"] == "2030-03-17T17:46:40Z"
 
 
