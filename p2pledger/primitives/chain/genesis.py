@@ -214,9 +214,9 @@ class Genesis:
     application: GenesisApplication | None = None
     """The application that the validators run. Without one, they run no code but the ledger's."""
 
-    overrides: Mapping[str, int] | None = field(default=None, compare=False, repr=False, kw_only=True)
+    overrides: Mapping[str, int] | None = field(default=None, compare=False, repr=False)
     """Parameters to change, such as ``{"block_bytes": 4_000_000}``. The others keep their values."""
-    exact_parameters: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    exact_parameters: bool = field(default=False, compare=False, repr=False)
     """Whether the zeros in ``parameters`` are meant. If not, rules version 10 refuses one that ends a safe default."""
 
     def __post_init__(self) -> None:
