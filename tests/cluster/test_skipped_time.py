@@ -107,9 +107,10 @@ async def test_no_transaction_overtakes_an_advance_while_a_slow_disk_stores_new_
 async def test_a_node_that_finds_an_advance_and_a_transaction_waiting_takes_the_advance_first():
     async with Cluster(1, seed=7, processes=False, opening=False, overrides={"block_interval_ms": 1}) as cluster:
         ledger = await cluster.ledger("broker-1")
-        client, operations = ledger.client, [await ledger.operation("open_channel", owner="broker-1", channel="late")]
-        payer, keypairs = await ledger.signing(operations)
-        for _ in range(10):  # Trio runs the tasks that are ready in a random order.
+        client = ledger.client
+        for number in range(10):  # Trio runs the tasks that are ready in a random order.
+            operations = [await ledger.operation("open_channel", owner="broker-1", channel=f"late-{number}")]
+            payer, keypairs = await ledger.signing(operations)
             body = await client.draft(operations, payer)
             await wait_at_rest(cluster)
             end_ms = await ledger.clock_ms() + DAY_MS

@@ -525,7 +525,8 @@ def test_own_sides_are_corrected_in_a_closed_network(desk: Desk) -> None:
     seller, buyer = offices(desk, is_closed=True)
     sells, buys = (Format(own_side=True, defaults={"party": party}) for party in (ONE, TWO))
     run(seller, trade("A", ONE, TWO, days=2), format=sells).check()
-    run(buyer, trade("B", ONE, TWO, amount="51.00", days=2), format=buys).check()
+    mistaken = run(buyer, trade("B", ONE, TWO, amount="51.00", days=2), format=buys)
+    assert (mistaken.tables["trades"].new, [each.kind for each in mistaken.discrepancies]) == (1, ["mismatched"])
     assert steps(run(buyer, trade("B", ONE, TWO, days=2) + ";amend", format=buys)) == [("B", "correct", "done")]
     settle_all(desk, TWO, 110)
 

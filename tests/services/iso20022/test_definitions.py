@@ -63,7 +63,8 @@ def test_only_voted_versions_and_files_pass(tmp_path):
         vote(office, cluster.nodes[0], office.run("network", "definitions", *files, has_directory=False).data, 2)
         assert "does not conform to the schema" in office.send(office.file("T3"))["reason"]
 
-        vote(office, cluster.nodes[0], f'title = "No"\n[[change]]\ndo = "set_bylaw"\nname = "{ISO20022_BYLAW}"', 3)
+        removal = f'title = "No"\n[[change]]\ndo = "set_bylaw"\nname = "{ISO20022_BYLAW}"\ntext = ""'
+        vote(office, cluster.nodes[0], removal, 3)
         assert "sese.024.001.12" in office.run("message", "out", "rejection", other["number"]).data
         assert office.run("message", "retry", other["number"]).code == 0
         vote(office, cluster.nodes[0], proposal, 4)

@@ -167,7 +167,7 @@ async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holde
         await logged(caplog, "is paid to 2 holders")  # The ledger owes B its share.
         await desk.stop("CSDC", loses_files=True)
         assert [await cash(desk, party) for party in (A, B)] == [(0, Decimal("1.67")), (0, 0)]
-        (await market.set_holder_rules(by="ICBC", asset=CNY)).check()
+        (await market.set_holder_rules(by="ICBC", asset=CNY, required="")).check()
         await desk.cluster.fast_forward("1d")
         caplog.clear()
         await desk.start("CSDC")

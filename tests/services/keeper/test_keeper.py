@@ -52,7 +52,7 @@ async def test_the_markets_rules_hold_inside_the_pool(asset):
         await ledger.lodge_tickets(B, asset)
         (await market.set_holder_rules(by=keeper, asset=asset, required="kyc")).check()
         assert await pay(1) == "ineligible"
-        (await market.set_holder_rules(by=keeper, asset=asset)).check()
+        (await market.set_holder_rules(by=keeper, asset=asset, required="")).check()
 
         most = "60 units" if asset == BOND else "6000 units"
         terms = {"effect": "deny", "role": "anybody", "operations": "transfer", "register": keeper, "most_amount": most}

@@ -56,7 +56,7 @@ async def test_a_note_that_was_set_aside_before_the_rule_is_owed(tmp_path):
         with pytest.raises(RscoinFailed) as failure:
             await market.payee.collect()
         assert (failure.value.code, await market.payee.collect(), await on_ledger(market)) == ("redemption_owed", 0, 0)
-        await set_rules(market)
+        await set_rules(market, required="")
         await cluster.fast_forward("1d")
         assert await on_ledger(market) == 100
         nursery.cancel_scope.cancel()
