@@ -11,7 +11,7 @@ from pathlib import Path
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.market.cap_table import SetShareClass
+from p2pledger.primitives.market.cap_table import ExerciseOptions, SetShareClass
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, EndContract, PublishValue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import PostDraft
@@ -23,11 +23,12 @@ from p2pledger.primitives.market.netting import JoinMarket, PostCover
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovateRepo, OpenRepo, RepoKind
+from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, SetBook, Side
 from p2pledger.primitives.names import asset_text, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.rates import read_rate
-from tests.closed.secret_company import COMMON, plant_company, plant_pool, plant_program
+from tests.closed.secret_company import COMMON, LABELS, PREFERRED, plant_company, plant_pool, plant_program
 from tests.closed.secret_notes import plant_notes
 from tests.closed.secret_trade import plant_trade
 from tests.market.features.approvals.requests import requesting
@@ -66,7 +67,7 @@ class Planted:
     records: dict[str, list[bytes]]
     probes: list
     heights: range
-    arguments: dict[str, list[str]]
+    arguments: dict[str, list]
 
 
 def swap(seller: bytes, buyer: bytes, units: int) -> list[Leg]:
@@ -146,9 +147,12 @@ def plant(directory: Path, secrets: Secrets, *, is_closed: bool = True, **parame
     records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [order]}
     records |= {"book": [book], "order": [ask], "escrow": [escrow], "trade": [across], **of_company, **of_program}
     records["approval"] = request[:1]
-    terms = [AgreeRepoTerms(HIDDEN, account(each.partner), CASH, (), (AUDITOR,)) for each in VARIANTS]
-    terms.append(SetShareClass(COMMON, "Common", "CS"))
-    arguments["amendment"] = [encode(each.values()).hex() for each in terms]
+    amended = [(AgreeRepoTerms, (HIDDEN, account(each.partner), CASH)) for each in VARIANTS]
+    amended += [(SetShareClass, (COMMON,)), (RestrictTransfers, (PREFERRED,))]
+    arguments["amended"] = [{"code": str(kind.code), "key": encode(values).hex()} for kind, values in amended]
+    expected = [replace(repo, buyer=account(each.partner), units=1) for each in VARIANTS]
+    expected += [ExerciseOptions(COMMON, label, 1) for label in LABELS]
+    arguments["expected"] = [{"operation": encode(each.values()).hex()} for each in expected]
     probes = [
         EndContract(loan.id),
         NovateRepo(repo.id, CAROL),

@@ -137,6 +137,18 @@ def questions(planted: Planted, look: ReadContext, reader: str) -> Iterator[tupl
             yield resource.path, partial(resource.respond, look, venue=account("sse"), accounts=tuple(ACCOUNTS))
         elif resource.path == "/views/trade_votes":
             yield resource.path, partial(resource.respond, look, trades=tuple(planted.records["trade"]))
+        elif resource.path in ("/views/amended_terms", "/views/expected_terms"):
+            for given in planted.arguments[resource.path.removeprefix("/views/").removesuffix("_terms")]:
+                yield f"{resource.path} {given}", partial(get, resource, given)
+        elif resource.path == "/views/account_keys":
+            keys = tuple(key(each).public_key for each in ("vault", "hidden", "alice", "carol"))
+            for party in ACCOUNTS:
+                asked = partial(resource.respond, look, party=party, keys=keys, signatures=(), after=b"")
+                yield f"{resource.path} {party.hex()}", asked
+        elif resource.path == "/views/instruction_entries":
+            for sender in "carol", "sse":
+                probe = replace(planted.probes[-1], by=account(sender), own_reference="")
+                yield f"{resource.path} {sender}", partial(resource.respond, look, operations=(encode(probe.values()),))
         elif any(isinstance(each, ListOf) and each.name == "operations" for each in resource.form):
             has_party = any(each.name == "party" for each in resource.form)
             parties = [{"party": each} for each in ACCOUNTS] if has_party else [{}]
