@@ -22,8 +22,11 @@ CHANGED_ON_PURPOSE = (
     r"genesis draft --access: default was 'open' ",
     r"contract (agree|service) --(greatest-age|record-days|rounding): default was ",
     r"recovery set --(lock-hours|may-suspend): default was ",
+    r"recovery (order|start) --keys-needed: default was 1 ",
+    r"confidential claw-back --amount",
     # Internal names, which the manual does not teach.
     r"^p2pledger\.cli\.",
+    r"\.web\.submitting\.delivered\(\)",
     r"\.ProposalFile\.(decree|proposal)\(\)",
     r"\.amounts\.(IN_SMALLEST_UNITS|units_or_amount|units_without_asset)\b",
 )
