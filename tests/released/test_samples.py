@@ -171,7 +171,16 @@ def test_an_outbox_has_its_outcome_and_its_unsent_transaction(facts):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASED[3:])
+@pytest.mark.parametrize("release", RELEASED[3:4])
+def test_a_stored_outbox_answers_a_repeat_under_rules_without_keys(facts):
+    """A new key is refused there, so only the stored entry can give this answer."""
+    with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned", outbox="broker.outbox") as ledger:
+        outcome = ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
+    assert outcome.id.hex() == facts["outbox"]["T-1"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASED[4:])
 def test_a_call_has_the_digest_that_a_stored_outbox_has_for_it(facts):
     """By this digest a repeated call is recognised, even if its names now resolve differently."""
     with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned", outbox="new.outbox") as ledger:
