@@ -8,12 +8,14 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.corporate_actions import RecordDay
+from p2pledger.market.conditions.parties import SubAccountByOmnibus
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueItem, Postponed
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.market.orders import Order, StopMarket
+from p2pledger.primitives.market.parties import Allocate
 from tests.market.market_world import HOUR_MS
 from tests.market.walk.books.records import Block
 
@@ -41,7 +43,8 @@ class Stops:
             self._counts["stops: blocks in a stop"] += 1
             is_converting = block.rules_version >= 6 and bool(converting_assets(block.before))
             for each in block.movements[block.task_movements * is_converting :]:  # A conversion completes.
-                if each.source != each.target and each.cause is not Cause.ORDER and not _is_pay_out(block, each):
+                is_excepted = each.cause is Cause.ORDER or _is_pay_out(block, each) or _is_segregation(block, each)
+                if each.source != each.target and not is_excepted:
                     yield f"units changed hands in a stop: {each}"
         elif current_stop(block.before):
             self._counts["stops: resumptions"] += 1
@@ -56,6 +59,14 @@ class Stops:
                 self._order, self._until_ms = operation.id, operation.expires_ms
             elif isinstance(operation, Order) and operation.lifts and operation.lifts == self._order:
                 self._until_ms = block.time_ms
+
+
+def _is_segregation(block: Block, movement: Movement) -> bool:
+    """Return whether a regulatory order moves a customer's share into her sub-account, so that its owner stays."""
+    if movement.operation != Allocate.code or not any(isinstance(each, Order) for each in block.operations):
+        return False
+    sub_accounts = block.after.rows(SubAccountByOmnibus, SubAccountByOmnibus.prefix(movement.source))
+    return any(row.account == movement.target for _, row in sub_accounts)
 
 
 def _is_pay_out(block: Block, movement: Movement) -> bool:
