@@ -139,8 +139,7 @@ class Network:
                 f"Acme,issuer,DE,529900T8BM49AURSDO55,{key}" if name == "Acme" else f"{name},investor,DE,,{key}"
             )
         (self.home / "CSD/parties.csv").write_text("\n".join(rows))
-        done = self.attempt("CSD", "import parties.csv")
-        assert (done.code, "NOT COMPLETE" in done.data) == (1, True), done
+        self.run("CSD", "import parties.csv")
         for draft in self.run("CSD", "draft list CSD")["drafts"]:
             name = draft["operations"][-1]["fields"]["name"]
             self.run("CSD", "draft sign", draft["id"], *draft["missing"], draft=(file := self.home / f"{name}.draft"))
