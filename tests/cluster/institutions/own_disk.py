@@ -44,6 +44,12 @@ class Disk:
         """Run a command as the manual's function of this name does."""
         return Done(0, self.shell(f"{PROGRAM} {shlex.join(map(str, words))} --json -d {self.path}"), "").values
 
+    def prune(self, node: str, keep: int) -> int:
+        """Return the number of pruned blocks. The command fails if a lagging index holds back further ones."""
+        done = self.tried(f"{PROGRAM} node storage prune {node} --keep {keep} --json -d {self.path}")
+        assert done.code == int("the index has only reached" in done.talk), done.talk + done.data
+        return done.values["blocks"]
+
     def fill(self) -> None:
         assert "No space left" in self.tried(f"cat /dev/zero >>{self.path}/ballast").talk
 

@@ -108,7 +108,7 @@ def test_a_validator_survives_a_drill_a_full_disk_and_a_lost_disk_under_trading(
             wait_until(lambda: disk.fill() or market.nodes["D"].poll() is not None, interval_s=0.5)
             assert market.nodes["D"].returncode, market.said("D")
             disk.fill()
-            assert disk.ledger("node", "storage", "prune", "D", "--keep", 10)["blocks"] > 0
+            assert disk.prune("D", 10) > 0
             start_voting(market, disk, "D", metrics)
 
             market.nodes["D"].kill()
@@ -173,7 +173,7 @@ def test_the_reserve_of_a_moved_node_still_lets_it_prune(market):
         disk.fill()
         refusal = disk.tried(f"timeout 20 {PROGRAM} node run -d disk").talk
         assert ("node storage prune A --keep" in refusal, "Traceback" in refusal) == (True, False), refusal
-        assert disk.ledger("node", "storage", "prune", "A", "--keep", 2)["blocks"]
+        assert disk.prune("A", 2)
 
 
 def test_pruning_names_the_index_that_holds_it_back(market):
