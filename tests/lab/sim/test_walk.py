@@ -16,7 +16,7 @@ from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.governance import key_replacement
 from p2pledger.market.features.validators import seats
 from p2pledger.primitives.chain.transactions import Issue, SetValidators
-from tests.lab.sim import campaign
+from tests.lab.sim import campaign, walk
 from tests.lab.sim.walk import WalkMarket, draw_scenario, run_walk
 from tests.market.market_world import account
 from tests.market.walk.stage import COINS
@@ -175,8 +175,14 @@ def test_a_repair_gets_the_receipts_of_bundles_from_peers_of_wire_version_1():
 
 
 @pytest.mark.slow
-def test_a_peer_that_withholds_pruned_blocks_does_not_hide_the_gap():
-    outcome = run_walk(draw_scenario(842_425))
+def test_a_peer_that_withholds_pruned_blocks_does_not_hide_the_gap(monkeypatch):
+    # The seed reaches the gap only with the draws of rules version 9, and an upgrade to it.
+    monkeypatch.setattr(walk, "NEWEST_RULES", 9)
+    monkeypatch.setattr(walk, "_KINDS", [kind for kind in walk._KINDS if kind.exists_in(9)])
+    monkeypatch.setattr(
+        walk, "_BY_FEATURE", [[kind for kind in some if kind.exists_in(9)] for some in walk._BY_FEATURE]
+    )
+    outcome = run_walk(replace(draw_scenario(842_425), rules=8))
     assert (outcome.violations, "recovery: stop without blocks" in dict(outcome.reached)) == ((), True)
 
 
