@@ -152,7 +152,7 @@ def run_in(
 
     ``options`` are keywords of ``run_plan``.
     """
-    command = python_in(source, *(program or ("-m", "p2pledger.bench.worker")))
+    command = python_in(source, *(program or ("-m", "p2pledger.lab.bench.worker")))
     run = fresh_run(kind, plan, Silent(), _RUN_WITHIN_S + 3 * plan.get("seconds", 0), command, options=options)
     if run["faults"]:
         raise P2PLedgerError("; ".join(run["faults"]))

@@ -33,20 +33,19 @@ from pathlib import Path
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.chain import START_MS
 from p2pledger.lab.bench.interruption import run_script
-from p2pledger.lab.bench.machine import cpu_model
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.exchange.rows import Ticker, Uncrossing, ticker_of
 from p2pledger.market.holdings.due import next_due_ms
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.trading import (
@@ -60,6 +59,7 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
 FEN = 10**6
 SHARE, CASH = asset_id("CNE0000018R8@CSDC"), asset_id("CNY@ICBC")

@@ -34,27 +34,26 @@ from tempfile import TemporaryDirectory
 from time import process_time
 from typing import Any
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.history import first_history, history_of
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.transition import execute_block
-from p2pledger.load.trades import isin_of
-from p2pledger.storage.index import Index
-
 from p2pledger import core
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.lab.load.trades import isin_of
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.history.by_account import first_history, history_of
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.index.store import Index
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Block, Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, SetPolicy, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin, SetHold
@@ -73,9 +72,18 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBook, SetBookPhase, Side, book_id
-from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_id, asset_text, register_code
+from p2pledger.primitives.names import (
+    AssetKind,
+    asset_id,
+    asset_text,
+    genesis_account_id,
+    opened_account_id,
+    register_code,
+)
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import NO_OFFSET
 from p2pledger.primitives.text.rates import read_rate
 
 HOUR_MS, DAY_MS, DAY = 3_600_000, 86_400_000, 20_514
@@ -90,7 +98,7 @@ ROLES = {
     "regulator": ("regulator",),
     "court": ("regulator",),
 } | {f"broker-{number}": ("broker",) for number in range(32)}
-KEYS = {account_named(name): Keypair.from_seed(sha256(name.encode()).digest()) for name in ROLES}
+KEYS = {genesis_account_id(name): Keypair.from_seed(sha256(name.encode()).digest()) for name in ROLES}
 CSDC, CCDC, ICBC, VENUE, REGULATOR, COURT, *BROKERS = KEYS
 CASH = asset_id("CNY@ICBC")
 *SHARES, UNTRADED = (asset_id(isin_of(f"CNE{number:08d}") + "@CSDC") for number in range(11))
@@ -104,7 +112,9 @@ class Market:
             name="business",
             time_ms=DAY * DAY_MS,
             validators=(Validator(KEYS[CSDC].public_key, 1, "csdc"),),
-            members=tuple(Member(name, Policy.of(KEYS[account_named(name)].public_key), ROLES[name]) for name in ROLES),
+            members=tuple(
+                Member(name, Policy.of(KEYS[genesis_account_id(name)].public_key), ROLES[name]) for name in ROLES
+            ),
             registers=tuple(Register(name.upper(), name, name) for name in ("ccdc", "csdc", "icbc")),
             parameters=Parameters(),
             rules=FIRST_RULES,
@@ -347,7 +357,7 @@ def many_customers(market: Market) -> None:
     policy = Policy.of(KEYS[CSDC].public_key)
     for broker in BROKERS:
         openings = [Open(CSDC, market.salt(), policy) for _ in range(64)]
-        parties = [account_opened(CSDC, each.salt, policy.values()) for each in openings]
+        parties = [opened_account_id(CSDC, each.salt, policy.values()) for each in openings]
         customers = [(each, broker, market.random.choice(SHARES)) for each in parties]
         market.do(openings, CSDC)
         market.do(

@@ -33,11 +33,11 @@ from statistics import median
 from typing import Any, Final
 
 import trio
-from p2pledger.fix.initiator import connect
-from p2pledger.fix.message import Message
-from p2pledger.fix.settings import Settings
 
 import p2pledger
+from p2pledger.services.fix.initiator import connect
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.settings import Settings
 
 _BOND, _CASH, _VENUE, _HOST = "CND100000017@CSDC", "CNY@ICBC", "SSE", "127.0.0.1"
 _SINGLES: Final = 40

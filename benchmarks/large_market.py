@@ -23,14 +23,15 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.oversight.verification.offline_chain import FullBlock
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord
-from p2pledger.primitives.chain.transactions import Issue, Open, Operation
+from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, own_reference_salt
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
-from p2pledger.primitives.names import account_opened, asset_id
+from p2pledger.primitives.names import asset_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 BROKERS = ("even", "odd")
 """Each holds the keys of half the investors."""
@@ -110,7 +111,7 @@ def write_market(directory: Path, investors: int, trades: int) -> None:
     issuer = chain.account("issuer")
     for number, broker in enumerate(BROKERS):
         policy = Policy.of(chain.keypair(broker).public_key)
-        accounts.append(account := account_opened(issuer, bytes(16), policy.values()))
+        accounts.append(account := opened_account_id(issuer, bytes(16), policy.values()))
         party = RegisterParty(issuer, account, f"Investor {10**7 + number}", "", "CN", (RoleNumber.INVESTOR,))
         for operation in Open(issuer, bytes(16), policy), party, *(Issue(one, account, UNITS) for one in (CASH, BOND)):
             rows += execute_and_list_rows(chain, [operation], *BROKERS)

@@ -39,7 +39,7 @@ from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.sandbox import Sandbox
 from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.parties import (
     AccountKind,
     OpenSubAccount,
@@ -48,10 +48,10 @@ from p2pledger.primitives.market.parties import (
     RoleNumber,
     Tier,
 )
-from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import Retirement
-from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 BROKERS = [f"broker-{number}" for number in range(16)]
 RETENTION_DAYS, TRADES_PER_CALL, CALLS_IN_FLIGHT, CHECKED_INVESTORS = 2, 2_000, 2, 10_000
@@ -68,7 +68,7 @@ def register_investor(broker: str) -> tuple[bytes, bytes, list[Row]]:
     """Register a customer with a funded sub-account. Return the party, the account, and the rows that they key."""
     issuer, firm = CHAIN.account("issuer"), CHAIN.account(broker)
     policy, salt = Policy.of(CHAIN.keypair("issuer").public_key), firm[:16]
-    party = account_opened(issuer, salt, policy.values())
+    party = opened_account_id(issuer, salt, policy.values())
     opening = OpenSubAccount(firm, salt, party)
     execute_and_list_rows(CHAIN, [RegisterAccount(firm, firm, issuer, Tier.BROKER, AccountKind.OMNIBUS)], broker)
     before = CHAIN.state

@@ -38,9 +38,10 @@ from abci_tickets import HEAD_BYTES, TICKETS
 
 from p2pledger.cli.output import say
 from p2pledger.engine.directory.applications import read_application
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.application_calls import draw_calls
 from p2pledger.lab.bench.interruption import run_script
-from p2pledger.lab.bench.machine import commit_of, cpu_model
+from p2pledger.lab.bench.machine import commit_of
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.tables import histogram_of

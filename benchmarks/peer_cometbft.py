@@ -51,10 +51,11 @@ from replicated_store import WRITE_BYTES, store_run
 
 from p2pledger.cli.output import listing, say
 from p2pledger.client.access.directory import usage_of
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.finality import rows_of
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.interruption import run_script
-from p2pledger.lab.bench.machine import commit_of, cpu_model
+from p2pledger.lab.bench.machine import commit_of
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.tables import histogram_of

@@ -62,10 +62,11 @@ from peer_links import Delays, Links, build_relay
 from p2pledger.cli.measurement.bench_options import warn_if_busy
 from p2pledger.cli.output import say, table
 from p2pledger.engine.network.regions import one_way_ms
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.finality import costs_of
 from p2pledger.lab.bench.histogram import Histogram, ceiling_of
 from p2pledger.lab.bench.interruption import run_script
-from p2pledger.lab.bench.machine import commit_of, cpu_model
+from p2pledger.lab.bench.machine import commit_of
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.stages import STAGES, stage_rows
 from p2pledger.lab.bench.tables import histogram_of, percentile_columns

@@ -24,8 +24,8 @@ from pathlib import Path
 from nacl.signing import SigningKey
 
 from p2pledger import core
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.interruption import run_script
-from p2pledger.lab.bench.machine import cpu_model
 
 MESSAGE = 200
 PACKAGE = Path(__file__).parent / "peers" / "dalek"

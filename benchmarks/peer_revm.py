@@ -27,8 +27,8 @@ import vyper
 
 from p2pledger import core
 from p2pledger.core import evm
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.interruption import run_script
-from p2pledger.lab.bench.machine import cpu_model
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 from tests.core.evm.fuzz import FIRST, SENDER, Case, make_case

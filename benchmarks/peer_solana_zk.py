@@ -27,7 +27,7 @@ import trio
 
 from p2pledger import Cluster, core
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.block_contents import fetch_transactions
+from p2pledger.client.api.reading.block_contents import fetch_transactions
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.legs import prove_leg
 from p2pledger.client.confidential.notes import (
@@ -39,12 +39,12 @@ from p2pledger.client.confidential.notes import (
     read_as_viewer,
     zero_statement,
 )
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.interruption import run_script
-from p2pledger.lab.bench.machine import cpu_model
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.confidential import EnterPool, NoteLeg, OpenPool, TransferNotes, note_id
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys, PoolLine
+from p2pledger.primitives.schema.forms import Operation
 
 PACKAGE = Path(__file__).parent / "peers" / "solana_zk"
 BATCH = 64

@@ -32,15 +32,15 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.sweep import next_work_ms
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, own_reference_salt
 from p2pledger.primitives.market.parties import (
     AccountKind,
@@ -52,7 +52,8 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 MIB = 2**20
 _MONDAY, _RETENTION_DAYS, _BLOCK_MS, _BLOCK_TRADES, _CHECKPOINT_BLOCKS = 20_514, 2, 20, 250, 2_000

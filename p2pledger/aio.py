@@ -24,13 +24,13 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar, Unpack
 
 from anyio.from_thread import BlockingPortal
 
-import p2pledger.client.api
 from p2pledger import sync
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
-from p2pledger.client.api.client import Outcome, ProgressUpdate
+from p2pledger.client.api.features.events import Event
+from p2pledger.client.api.features.executions import Execution
 from p2pledger.client.api.market import Market
+from p2pledger.client.api.outcomes import Outcome, ProgressUpdate
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
@@ -48,9 +48,7 @@ from p2pledger.services.wrappers.generated.awaited import (
 from p2pledger.services.wrappers.methods import as_task
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
-    import p2pledger.client.api.events
-    import p2pledger.client.api.executions
-    from p2pledger.client.api import index  # noqa: F401 (in a base class)
+    from p2pledger.client.api.reading import index  # noqa: F401 (in a base class)
     from p2pledger.client.confidential.audit import PoolAudit
     from p2pledger.client.replica import replica
     from p2pledger.client.replica.link import Payment
@@ -235,13 +233,11 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
-    ) -> Stream[p2pledger.client.api.events.Event]:
+    ) -> Stream[Event]:
         """Return the stream of ``p2pledger.Ledger.events``, to be read with ``async for`` in asyncio."""
         return Stream(self.blocking._portal, self.inner.events(account, asset=asset, after=after, until=until))
 
-    def executions(
-        self, account: str, *, after: str | int = "", until: str | int | None = None
-    ) -> Stream[p2pledger.client.api.executions.Execution]:
+    def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Stream[Execution]:
         """Return the stream of ``p2pledger.Ledger.executions``, to be read with ``async for`` in asyncio."""
         return Stream(self.blocking._portal, self.inner.executions(account, after=after, until=until))
 
@@ -450,6 +446,3 @@ async def replicate(
         raise InvalidInput("aio.replicate needs a ledger of p2pledger.aio", code="usage")
     async with Replica[_Machine](await _opened(lambda: sync.replicate(ledger.blocking, machine, **options))) as running:
         yield running
-
-
-add_released_names(__name__)

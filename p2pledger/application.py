@@ -26,7 +26,7 @@ from p2pledger.primitives.applications.interface import (
 from p2pledger.primitives.applications.values import Account
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.application_results import (
+    from p2pledger.client.api.code.application_results import (
         ApplicationEvent,
         CallResult,
         ProvedValue,
@@ -60,7 +60,8 @@ __all__ = [
 _RESULTS = "ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected"
 _HOMES = {
     **dict.fromkeys(
-        ("ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected"), "client.api.application_results"
+        ("ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected"),
+        "client.api.code.application_results",
     ),
     **dict.fromkeys(("InvariantBroken", "Nondeterministic"), "lab.determinism"),
     **dict.fromkeys(("Context", "Store"), "market.features.applications.context"),

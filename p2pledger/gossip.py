@@ -17,7 +17,7 @@ from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, Message
 from p2pledger.engine.gossip.mesh import Counters, PeerEvent
 from p2pledger.engine.gossip.node import Node, listen
 from p2pledger.engine.gossip.subscription import PeerEvents, Subscription
-from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.services.wrappers.gossip import AsyncioNode, BlockingNode, BlockingSubscription, start
 
 __all__ = [

@@ -31,8 +31,6 @@ if TYPE_CHECKING:
     from p2pledger.lab.sandbox import Sandbox
     from p2pledger.sync import Cluster, LinkedClusters
 
-__all__ = ["p2pledger_cluster", "p2pledger_linked", "p2pledger_options"]
-
 
 @pytest.fixture(scope="session")
 def p2pledger_options() -> Mapping[str, Any]:

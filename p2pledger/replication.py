@@ -16,7 +16,6 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Diverged, EntriesPruned, Entry, MachineFailed, ReplicaStopped
@@ -24,6 +23,7 @@ from p2pledger.client.replica.hosting import host_in_asyncio
 from p2pledger.client.replica.link import Payment, resolve_verified_account
 from p2pledger.client.replica.replica import LoopBridge, MachineT, Replica, ReplicaStatus, Settings, open_replica
 from p2pledger.client.replica.state import Disagreement, StateMachine
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:

@@ -29,13 +29,14 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeV
 import trio
 from anyio.from_thread import BlockingPortal
 
-import p2pledger.client.api
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access import connecting
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
-from p2pledger.client.api.client import Outcome, ProgressUpdate
+from p2pledger.client.api.features.events import Event
+from p2pledger.client.api.features.events import Stream as EventStream
+from p2pledger.client.api.features.executions import Execution
 from p2pledger.client.api.market import Market
+from p2pledger.client.api.outcomes import Outcome, ProgressUpdate
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import defer
@@ -62,9 +63,7 @@ from p2pledger.services.wrappers.generated.blocking import (
 from p2pledger.services.wrappers.methods import as_task, like
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
-    import p2pledger.client.api.events
-    import p2pledger.client.api.executions
-    from p2pledger.client.api import index  # noqa: F401 (in a base class)
+    from p2pledger.client.api.reading import index  # noqa: F401 (in a base class)
     from p2pledger.client.confidential.audit import PoolAudit
     from p2pledger.client.replica import replica
     from p2pledger.client.replica.link import Payment
@@ -354,17 +353,15 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
-    ) -> Stream[p2pledger.client.api.events.Event]:
+    ) -> Stream[Event]:
         """Like ``p2pledger.Ledger.events``, as an iterator that blocks until the next event."""
         return self._open_stream(self.inner.events(account, asset=asset, after=after, until=until))
 
-    def executions(
-        self, account: str, *, after: str | int = "", until: str | int | None = None
-    ) -> Stream[p2pledger.client.api.executions.Execution]:
+    def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Stream[Execution]:
         """Like ``p2pledger.Ledger.executions``, as an iterator that blocks until the next execution."""
         return self._open_stream(self.inner.executions(account, after=after, until=until))
 
-    def _open_stream(self, inner: p2pledger.client.api.events.Stream[Any]) -> Stream[Any]:
+    def _open_stream(self, inner: EventStream[Any]) -> Stream[Any]:
         if inner.start:
             self.run_trio(inner.start.pin)
         return Stream(self.portal, inner)
@@ -623,6 +620,3 @@ def replicate(ledger: Ledger, machine: _Machine, **options: Unpack[replica.Optio
         running = Replica[_Machine]._part(portal, ledger.run_trio(host.wait_started))
         running._opened = opened.pop_all()
     return running
-
-
-add_released_names(__name__)

@@ -34,7 +34,7 @@ def copy_sources(target: Path, *, for_compiler: bool = True) -> Path:
     Where the C compiler is going to fail, Cython gets an empty module: translating the real one takes many seconds.
     """
     built = shutil.ignore_patterns("*.so", "_core.c", "__pycache__")
-    for name in ("p2pledger", "p2pledger-stubs", "docs", "examples", "deploy"):
+    for name in ("p2pledger", "docs", "examples", "deploy"):
         shutil.copytree(REPOSITORY / name, target / name, ignore=built)
     for name in ("pyproject.toml", "setup.py", "LICENSE"):
         shutil.copy(REPOSITORY / name, target)
@@ -71,7 +71,7 @@ def test_data_files_and_stubs_are_installed_with_the_package(tmp_path: Path) -> 
     """Beside it, they are lost by an installation for one user."""
     source = copy_sources(tmp_path)
     subprocess.run([sys.executable, "setup.py", "-q", "build_py", "--build-lib", "lib"], cwd=source, check=True)
-    for folder in ("lab/scenarios", "services/web/static", "client/programs/templates", "../p2pledger-stubs"):
+    for folder in ("lab/scenarios", "services/web/static", "client/programs/templates"):
         there, installed = REPOSITORY / "p2pledger" / folder, source / "lib" / "p2pledger" / folder
         expected = sorted(path.relative_to(there) for path in there.rglob("*") if is_source(path))
         assert expected

@@ -109,7 +109,7 @@ READ_THEMSELVES = {
     "lab/bench/through/calls.py": "the log of its own child process",
     "lab/bench/through/fix.py": "the password of the gateway that it has just set up",
     "engine/system.py": "/proc",
-    "engine/server/resources.py": "the files of control groups",
+    "engine/server/loop/resources.py": "the files of control groups",
     "services/web/launcher.py": "the address of the explorer, which only a cluster writes",
 }
 """Who reads texts in another way, and which."""

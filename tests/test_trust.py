@@ -20,15 +20,15 @@ from p2pledger.engine.ledger.proofs import prove
 from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.network.effects import CLIENT, Computed, Identity, SessionOpened, Started
+from p2pledger.engine.network.events import CLIENT, Computed, Identity, SessionOpened, Started
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.effects import Compute, Halt, Persist
 from p2pledger.engine.node.retention import Retention
-from p2pledger.engine.server import serve
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.integrity.repair import Repairer
+from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.server.reading_key import hide_retired_keys
-from p2pledger.engine.server.repair import Repairer
-from p2pledger.engine.server.state_sync import StateSync
+from p2pledger.engine.server.serve import serve
+from p2pledger.engine.server.store.state_sync import StateSync
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.conditions.cross_ledger import LedgerLink

@@ -11,7 +11,6 @@ It never reads a clock, draws a random number, opens a file, or keeps a global t
 Its files are named after those of native/. `values.py` and `arguments.py` serve both implementations.
 """
 
-from p2pledger._compat.imports import moved_names
 from p2pledger._reference.arguments import check_batch_arguments
 from p2pledger._reference.codec import decode_value, encode_value, has_shape
 from p2pledger._reference.dispatch import compiler, level, levels, set_level
@@ -205,5 +204,3 @@ __all__ = [
     "verify_proofs",
     "verify_zip215",
 ]
-
-__getattr__ = moved_names(__name__)

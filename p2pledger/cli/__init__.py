@@ -9,12 +9,6 @@ Data go to stdout, messages to stderr. SIGTERM interrupts a command like Ctrl-C.
     4  cannot connect
 """
 
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-__all__ = ["main"]
-
 
 def main() -> None:
     """Runs the command line with the arguments of the process, and exits."""
@@ -74,7 +68,3 @@ def _end_by_sigterm() -> None:
         sys.stdout.flush()
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     signal.raise_signal(signal.SIGTERM)
-
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

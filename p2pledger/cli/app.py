@@ -2,6 +2,4 @@
 
 from p2pledger.cli.tree import build_app
 
-__all__ = ["app"]
-
 app = build_app()

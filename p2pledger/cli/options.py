@@ -23,8 +23,6 @@ import typer
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["DirectoryOption", "InstitutionOption", "JsonOption", "NodeOption"]
-
 DirectoryOption = Annotated[
     Path,
     typer.Option(

@@ -25,28 +25,13 @@ from p2pledger.cli.layout import AFTER_REFUSAL, AFTER_USED_IDENTIFIER
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
 from p2pledger.cli.unfinished import current_command, running
-from p2pledger.client.api.references import TYPED_ARGUMENTS
+from p2pledger.client.api.preparing.references import TYPED_ARGUMENTS
 from p2pledger.primitives.chain.idempotency import require_key
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, leaf_exceptions
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import ShortLine
 
-__all__ = [
-    "ExitCode",
-    "command",
-    "counted",
-    "emit",
-    "emit_error",
-    "lacks_text",
-    "listing",
-    "missing_text",
-    "root_cause",
-    "say",
-    "say_refusal",
-    "show_all_letters",
-    "table",
-]
 
 Result = TypeVar("Result")
 Line = TypeVar("Line")
@@ -124,7 +109,7 @@ def lacks_text(line: ShortLine, labels: Mapping[bytes, str] | None = None) -> st
 
 def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
     """Explain a refusal: its reason, the shortfalls in ``lacks``, the rule, and the next step."""
-    from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+    from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
     from p2pledger.primitives.reasons import NEEDED_EARLIER, NEEDED_EARLIER_HINT, Reason, reason_message
 
     say(reason_message(code))
@@ -319,7 +304,7 @@ def _rejection_fields(error: P2PLedgerError) -> dict[str, object]:
     """Return the field for an application's ``Reject``, if the error is one."""
     if error.code != "application_rejected":
         return {}
-    from p2pledger.client.api.application_results import Rejected
+    from p2pledger.client.api.code.application_results import Rejected
 
     return {"rejection": {"reason": error.reason, "detail": error.detail}} if isinstance(error, Rejected) else {}
 

@@ -35,9 +35,9 @@ from typing import TYPE_CHECKING, Any, Final
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.outbox import Outbox
-    from p2pledger.client.api.tracking import TrackedTransaction
-    from p2pledger.primitives.chain.transactions import Operation
+    from p2pledger.client.api.sending.outbox import Outbox
+    from p2pledger.client.api.sending.tracking import TrackedTransaction
+    from p2pledger.primitives.schema.forms import Operation
 
 FOLDER: Final = "unfinished"
 MAX_AGE_MS: Final = 86_400_000
@@ -87,7 +87,7 @@ class RunningCommand:
 
     def watch(self) -> None:
         """Collect the transactions that the library sends from now on. Call it outside Trio."""
-        from p2pledger.client.api.tracking import track_transactions
+        from p2pledger.client.api.sending.tracking import track_transactions
 
         if self._name and self._tracked == ():
             self._tracked = self._resources.enter_context(track_transactions())
@@ -105,7 +105,7 @@ class RunningCommand:
 
     async def store(self, signed: bytes) -> None:
         """Make the command's next transaction durable, before it is sent."""
-        from p2pledger.client.api.outbox import OutboxEntry
+        from p2pledger.client.api.sending.outbox import OutboxEntry
 
         if self._needs_record:
             await self._open_record().store([OutboxEntry.from_signed(signed, str(self._sent_count))])
@@ -192,7 +192,7 @@ class RunningCommand:
         return self._is_untracked and not (is_refusal or getattr(error, "code", "") == "cannot_connect")
 
     def _open_record(self) -> Outbox:
-        from p2pledger.client.api.outbox import Outbox
+        from p2pledger.client.api.sending.outbox import Outbox
         from p2pledger.engine.storage.files import sync_directory
 
         if self._outbox is None:
@@ -206,7 +206,7 @@ class RunningCommand:
         return self._outbox
 
     def _take_over(self, folder: Path, operations: Sequence[Operation]) -> None:
-        from p2pledger.client.api.outbox import Outbox
+        from p2pledger.client.api.sending.outbox import Outbox
         from p2pledger.primitives.chain.transactions import SignedTransaction
 
         def begins_alike(outbox: Outbox) -> bool:

@@ -15,8 +15,6 @@ from typer.core import TyperCommand, TyperGroup
 from p2pledger.cli.marks import OPTION
 from p2pledger.cli.output import ExitCode, emit_error
 
-__all__ = ["AmountCommand", "Commands", "Heading", "narrowed", "native_money"]
-
 _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
 """Click's usage error. It is found through Typer, whose versions keep Click in different places."""
 

@@ -4,10 +4,3 @@ local.py is the interface (``Cluster``), nodes.py runs all nodes, and processes.
 gives a new ledger its assets, adding.py adds a node, and seats.py knows the present validators. supervisor.py serves
 the commands of other terminals.
 """
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

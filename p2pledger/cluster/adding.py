@@ -22,11 +22,11 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.added_nodes import AddedNode, inactive_node_directory
-from p2pledger.client.access.consortium import MAX_VALIDATORS, node_directory, suggest_name
+from p2pledger.client.access.consortium import MAX_VALIDATORS, node_directory
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import TableReader, table_rows
-from p2pledger.client.api.client import Client, RequestFailed, TimedOut
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outcomes import Refused
 from p2pledger.cluster.node import Node, NodeFailed
@@ -38,6 +38,7 @@ from p2pledger.engine.directory.applications import copy_installed
 from p2pledger.engine.directory.config import KEY_FILE, ServerConfig, load_keypair, write_keypair, write_node_directory
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Native, Table, ValidatorsRow
+from p2pledger.engine.rpc.connection import RequestFailed, TimedOut
 from p2pledger.engine.server.disk_usage import usage_of
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.market.conditions.membership import ReaderRow
@@ -49,7 +50,7 @@ from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, Change
 from p2pledger.primitives.market.governance import Propose
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import RoleNumber
-from p2pledger.primitives.names import genesis_account_id
+from p2pledger.primitives.names import genesis_account_id, suggest_name
 
 _POLL_S: Final = 0.1
 _REPORT_EVERY_S: Final = 3.0

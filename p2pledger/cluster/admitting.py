@@ -15,8 +15,6 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.market.changes import OpenRegister
 from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note
 
-__all__ = ["write_admission"]
-
 _FILE: Final = "admission.toml"
 _REGISTERS_FILE: Final = "registers.toml"
 

@@ -11,8 +11,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggest_name
 
-__all__ = ["approve", "require_network"]
-
 
 class _Proposal(Protocol):
     @property

@@ -39,9 +39,9 @@ from p2pledger.engine.directory.contacts import Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import VIEW_FILE, mark_original
 from p2pledger.engine.directory.signed_files import require_number_within
 from p2pledger.engine.interruption import defer_interruption
+from p2pledger.engine.server.integrity.scrubbing import Progress
 from p2pledger.engine.server.reading_key import hide_retired_keys
-from p2pledger.engine.server.scrubbing import Progress
-from p2pledger.engine.server.store_copies import copy_chain
+from p2pledger.engine.server.store.store_copies import copy_chain
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA
 from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
 from p2pledger.engine.signers.passphrases import passphrase_for_new_key
@@ -51,16 +51,14 @@ from p2pledger.engine.storage.copies import copy_database, read_anchor_height, r
 from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.database import CHAIN, Connection, is_present
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
-from p2pledger.engine.storage.files import remove_durably, sync_directory
+from p2pledger.engine.storage.files import VOTES_FILE, remove_durably, sync_directory
 from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
 from p2pledger.engine.storage.scratch import remove_abandoned_scratch, require_space, scratch_in
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
+from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.parsers import parse_json
-
-__all__ = ["back_up", "rekey", "restore"]
 
 _MANIFEST: Final = "backup.json"
 _SCHEMA: Final = "p2pledger.backup/1"

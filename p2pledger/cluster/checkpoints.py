@@ -34,8 +34,6 @@ from p2pledger.engine.server.running import ChainStatus
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
-__all__ = ["Worlds"]
-
 _T = TypeVar("_T")
 _REST_S: Final = 60.0
 """The time limit for the nodes to become idle."""

@@ -8,8 +8,6 @@ from typing import Any, Self
 
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["Faults"]
-
 _LONGEST_DELAY_MS = 60_000.0
 _WIDEST_SKEW_MS = 86_400_000.0
 _MAX_LOSS_PERCENT = 50.0

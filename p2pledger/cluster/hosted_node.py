@@ -1,7 +1,7 @@
 """Runs the node of one directory in a thread of its own, inside a host application (``embedded.py``).
 
 The thread has its own Trio run, so the host's event loop and the node never wait for each other's tasks, and Ctrl-C
-reaches only the host. Unlike ``engine/server/process.py`` it changes no process-wide settings. The host learns
+reaches only the host. Unlike ``engine/server/hosting/process.py`` it changes no process-wide settings. The host learns
 everything through futures, which threads, Trio and asyncio can all wait for.
 """
 
@@ -31,12 +31,12 @@ from p2pledger.client.access.directory import (
     is_institution,
 )
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.snapshots import finish
 from p2pledger.engine.directory.applications import Applications, install_applications
 from p2pledger.engine.directory.config import LOG_FILE, load_config, load_keypair
 from p2pledger.engine.network.transport.listening import local_host
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve

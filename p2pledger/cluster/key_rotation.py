@@ -29,10 +29,11 @@ import trio
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.deliveries import TransactionIntent
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.client.confidential.reading import all_pools
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.signers.encrypted import EncryptedKey

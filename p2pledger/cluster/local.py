@@ -39,10 +39,10 @@ from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.access.keyfiles import load_keys
 from p2pledger.client.access.remote import open_wallet, refuse_submissions_to_observer
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
-from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, TimedOut
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.party_cache import fetch_names
-from p2pledger.client.api.signing import policy_keys
+from p2pledger.client.api.preparing.party_cache import fetch_names
+from p2pledger.client.api.sending.signing import policy_keys
 from p2pledger.cluster.adding import Addition
 from p2pledger.cluster.applications import (
     install_on_nodes,
@@ -84,20 +84,20 @@ from p2pledger.engine.directory.applications import (
 )
 from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, load_config, manifest_text, write_config
 from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.background import require_trio
+from p2pledger.engine.rpc.connection import ConnectionLost, Endpoint, TimedOut
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.dates import time_text
-
-__all__ = ["Cluster"]
 
 
 class _Default(int):

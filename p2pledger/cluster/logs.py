@@ -19,11 +19,12 @@ from math import inf
 from pathlib import Path
 from typing import Any, BinaryIO, Final, Self
 
-from p2pledger.client.access.consortium import node_directory, suggest_name
+from p2pledger.client.access.consortium import node_directory
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.cluster.times import duration_ms, moment_ms
 from p2pledger.engine.directory.config import LOG_FILE
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
 

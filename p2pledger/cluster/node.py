@@ -1,8 +1,8 @@
 """One node of a cluster, in a process or in a thread.
 
 The node reports over one pipe when it listens and when it is ready; its log is not parsed for that. A second pipe sends
-it commands, such as its peers' addresses (``server/control_pipe.py``). The node stops when the last writer of that pipe
-closes it, for whatever reason.
+it commands, such as its peers' addresses (``server/hosting/control_pipe.py``). The node stops when the last writer
+of that pipe closes it, for whatever reason.
 
 ``processes.py`` gives each node a process of its own, ``threads.py`` runs all of them in this one.
 """
@@ -24,8 +24,6 @@ from p2pledger.engine.directory.config import LOG_FILE
 from p2pledger.engine.server.running import ChainStatus
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
-
-__all__ = ["Node", "NodeFailed", "NodeStats", "last_error_in"]
 
 _GRACE_S = 10.0
 """The time that a node gets to stop cleanly. It may be writing a snapshot."""

@@ -12,8 +12,9 @@ from p2pledger.client.access.directory import ClusterState, is_institution
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import CannotConnect, RequestFailed
 from p2pledger.cluster.status import status_of
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.health import Health
 from p2pledger.primitives.errors import P2PLedgerError
 

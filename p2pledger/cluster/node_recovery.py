@@ -39,9 +39,9 @@ from p2pledger.client.access.directory import CARD_FILE
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost
-from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.outcomes import Refused
+from p2pledger.client.api.preparing.names import rows_of_kind
 from p2pledger.cluster.admitting import write_admission
 from p2pledger.cluster.backups import rekey
 from p2pledger.cluster.recovery_settings import SettingOptions, recovered_config, require_ports
@@ -64,7 +64,8 @@ from p2pledger.engine.directory.restore_detection import (
     is_marked_original,
     require_newest_votes,
 )
-from p2pledger.engine.rpc.connection import TimedOut
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.staleness import StaleAnswer
 from p2pledger.engine.server.safety_stop import require_no_stop, require_not_ended
 from p2pledger.engine.signers.hardware import Pkcs11Token

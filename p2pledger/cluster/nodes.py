@@ -19,7 +19,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.added_nodes import AddedNode, added_nodes
-from p2pledger.client.access.consortium import Consortium, load_node_key, node_directory, suggest_name
+from p2pledger.client.access.consortium import Consortium, load_node_key, node_directory
 from p2pledger.client.access.development import weight_for_finality
 from p2pledger.client.access.directory import ClusterState, NodeState, ProcessIdentity
 from p2pledger.cluster.faults import Faults
@@ -37,13 +37,12 @@ from p2pledger.engine.directory.config import (
     write_config,
 )
 from p2pledger.engine.network.neighbours import neighbours_of
-from p2pledger.engine.server.resources import processor_count
+from p2pledger.engine.server.loop.resources import processor_count
 from p2pledger.engine.server.safety_stop import require_no_stop
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-
-__all__ = ["HOST", "Nodes"]
+from p2pledger.primitives.names import suggest_name
 
 HOST: Final = "127.0.0.1"
 _LOOK_EVERY_S: Final = 0.2

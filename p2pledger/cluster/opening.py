@@ -13,27 +13,16 @@ from hashlib import sha256
 from itertools import islice, permutations
 from typing import Final
 
-from p2pledger.client.access.consortium import Consortium, MemberPlan, suggest_name
+from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.client.api.client import Client
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink
-from p2pledger.primitives.names import AssetKind, asset_id, register_code
+from p2pledger.primitives.names import AssetKind, asset_id, register_code, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = [
-    "AssetPlan",
-    "carry_out",
-    "define_transactions",
-    "issue_transactions",
-    "issuers_of",
-    "keeper_of",
-    "link_transactions",
-    "sample_assets",
-    "sample_holdings",
-]
 
 _ISIN_CHARACTERS: Final = 12
 """The length of an ISIN, which distinguishes a security's name from a money's."""

@@ -13,10 +13,8 @@ from pathlib import Path
 import trio
 
 from p2pledger.client.access.directory import ProcessIdentity
-from p2pledger.cluster.node import Node, NodeFailed, NodeStats, last_error_in
-from p2pledger.engine.server.children import module_command, open_child
-
-__all__ = ["NodeFailed", "NodeProcess", "NodeStats", "last_error_in"]
+from p2pledger.cluster.node import Node, NodeFailed
+from p2pledger.engine.server.hosting.children import module_command, open_child
 
 
 class NodeProcess(Node):
@@ -36,7 +34,7 @@ class NodeProcess(Node):
         return self._process is not None and not self.is_running
 
     async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
-        command = module_command("p2pledger.server", str(self.directory))  # The same command in every release.
+        command = module_command("p2pledger.server", str(self.directory))
         command += ["--ready-fd", str(reports), "--control-fd", str(orders), *["--closed"] * is_closed]
         self._process = await open_child(command, self.output, stdin=subprocess.DEVNULL, pass_fds=(reports, orders))
         self.identity = ProcessIdentity.of(self._process.pid)

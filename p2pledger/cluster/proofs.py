@@ -9,16 +9,15 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.fetch import fetch_validator_proofs
 from p2pledger.market.proofs.holding_proof import HoldingProof, check_holding, proved_owner, rows_to_prove
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-
-__all__ = ["fetch_holding_proof"]
 
 _ATTEMPTS: Final = 100
 """The most requests while waiting for a node to reach the height to be proved."""

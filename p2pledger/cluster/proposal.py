@@ -25,8 +25,6 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import require_text
 
-__all__ = ["Proposal", "changed"]
-
 _MOST_WEIGHT: Final = 2**32 - 1
 _SCHEMA: Final = "p2pledger.validators.proposal/1"
 

@@ -14,8 +14,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
 from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["decision"]
-
 
 async def decision(client: Client, keepers: Sequence[bytes], *, closed: bool) -> list[Operation]:
     """Return the operations by which register keepers vote to restrict read access, or withdraw that vote.

@@ -21,7 +21,7 @@ from p2pledger.engine.ledger.tables import ValidatorsRow
 from p2pledger.engine.node.archive import Archive
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.server.anchor import scan_stored_batch
+from p2pledger.engine.server.store.anchor import scan_stored_batch
 from p2pledger.market.execution.restarts import members_of, require_approved, require_seatable
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block

@@ -21,13 +21,13 @@ from p2pledger.engine.directory.restore_detection import has_later_vote, require
 from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals, read_proposal, write_proposal
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.replay import replay
-from p2pledger.engine.server.anchor import scan_stored_batch
-from p2pledger.engine.server.archive import StoreArchive, load_recovery
-from p2pledger.engine.server.checkpoints import load_checkpoint
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.server.safety_stop import mark_chain_ended, require_no_stop
-from p2pledger.engine.server.snapshots import load_newest_snapshot
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore, replay_cache_bytes
+from p2pledger.engine.server.store.anchor import scan_stored_batch
+from p2pledger.engine.server.store.archive import StoreArchive, load_recovery
+from p2pledger.engine.server.store.checkpoints import load_checkpoint
+from p2pledger.engine.server.store.snapshots import load_newest_snapshot
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store

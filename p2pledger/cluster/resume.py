@@ -12,15 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.client.access.consortium import BANK, Consortium, MemberPlan, validator_names
-from p2pledger.engine.server.readiness import QUORUM_ENGINES
+from p2pledger.engine.server.observability.readiness import QUORUM_ENGINES
 from p2pledger.engine.storage.store import newest_block_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.text.dates import time_text
-
-__all__ = ["ledger_ahead_ms", "refuse_conflict", "waits_for"]
 
 _LEAST_AHEAD_MS: Final = 1_000
 """How far a block's time may be ahead of the machine's clock before the cluster's clocks are moved forward."""
@@ -110,7 +108,7 @@ def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str], validators
     """
     validators = validators or genesis.validator_set
     present = [seat for seat in validators.members if seat.name not in absent]
-    # As a node judges it for itself: where work or stake decides, one other will do (server/readiness.py).
+    # As a node judges it for itself: where work or stake decides, one other will do (readiness.py).
     needed = validators.quorum if genesis.engine in QUORUM_ENGINES else 1
     weight = sum(seat.weight for seat in present)
     if weight >= needed and (any(seat.name != name for seat in present) or not absent):

@@ -14,18 +14,19 @@ import trio
 
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import RemoteNetwork, table_rows
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.names import rows_of_kind
-from p2pledger.client.api.party_cache import PartyCache
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.preparing.names import rows_of_kind
+from p2pledger.client.api.preparing.party_cache import PartyCache
 from p2pledger.cluster.validator_sets import sets_of
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.membership import MemberRow
 from p2pledger.market.conditions.parties import SUPERVISORY_ROLES
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.names import genesis_account_id
-from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.governance import ProposalStatus
 
 _PROBE_S: Final = 3.0

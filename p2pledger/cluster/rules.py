@@ -18,8 +18,6 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 
-__all__ = ["RulesStanding", "lay_out", "read_standing", "require_quorum", "rules_standing"]
-
 
 @dataclass(frozen=True, slots=True)
 class RulesStanding:

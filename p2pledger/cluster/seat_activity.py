@@ -15,7 +15,7 @@ from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import table_rows
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.directory.contacts import Contacts, host_and_port
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.rpc.connection import RequestFailed

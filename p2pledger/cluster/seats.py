@@ -75,9 +75,9 @@ def _replayed(genesis: Genesis, folder: Path) -> Validators | None:
     """
     from p2pledger.engine.node.epochs import Epochs
     from p2pledger.engine.node.replay import replay
-    from p2pledger.engine.server.archive import StoreArchive, load_recovery
-    from p2pledger.engine.server.journal import Journal
-    from p2pledger.engine.server.snapshots import load_newest_snapshot
+    from p2pledger.engine.server.observability.journal import Journal
+    from p2pledger.engine.server.store.archive import StoreArchive, load_recovery
+    from p2pledger.engine.server.store.snapshots import load_newest_snapshot
     from p2pledger.engine.storage.snapshots import Snapshots
     from p2pledger.engine.storage.store import Store
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger.client.api.client import Client, Outcome
-
-__all__ = ["settle"]
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import Outcome
 
 
 async def settle(client: Client, transactions: Sequence[bytes], *, timeout_s: float = 60.0) -> list[Outcome]:

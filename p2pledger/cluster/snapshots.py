@@ -32,7 +32,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from p2pledger.client.access.added_nodes import added_nodes, cluster_nodes, inactive_node_directory
-from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
+from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.directory import ClusterState
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.seats import refuse_stored_external
@@ -44,27 +44,9 @@ from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import parse_json_file
-
-__all__ = [
-    "Snapshot",
-    "World",
-    "clear_store",
-    "finish",
-    "folder_of",
-    "nodes_to_restore",
-    "prepare",
-    "put_back",
-    "refuse_name",
-    "remove",
-    "remove_unnamed",
-    "restore_at_rest",
-    "snapshots_in",
-    "take",
-    "unnamed",
-    "world_of",
-]
 
 _T = TypeVar("_T")
 

@@ -14,20 +14,20 @@ from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.client.access.node_selection import health_of, other_endpoints
 from p2pledger.client.access.remote import HOST, RemoteNetwork
-from p2pledger.client.api.client import CannotConnect, Client, Endpoint, RequestFailed
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.light.client import LightClient
 from p2pledger.cluster.rules import rules_standing
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.directory.contacts import Contact, Contacts
-from p2pledger.engine.server.health import Health
-from p2pledger.engine.server.journal import last_message
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import Endpoint, RequestFailed
+from p2pledger.engine.rpc.health import Health
+from p2pledger.engine.server.observability.journal import last_message
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.validator_queries import state_root_after
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import P2PLedgerError
-
-__all__ = ["PeerLine", "invitation", "status_of"]
 
 _PATIENCE_S: Final = 6.0
 

@@ -12,17 +12,12 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.client.access.control import SOCKET_FILE, read_line, socket_path
 from p2pledger.cluster.local import Cluster
-from p2pledger.engine.server.runner import STOP_SIGNALS, receive_signals
+from p2pledger.engine.server.hosting.runner import STOP_SIGNALS, receive_signals
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
-__all__ = ["supervise"]
-
 _LINE_TIMEOUT_S: Final = 5.0
-
-__getattr__ = moved_names(__name__)
 
 
 async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> str:

@@ -9,9 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import Final, Self
 
-from p2pledger.engine.server.children import start_child
-
-__all__ = ["TemporaryFolder"]
+from p2pledger.engine.server.hosting.children import start_child
 
 _KEEPER: Final = """
 import os, shutil, signal, sys, time

@@ -18,11 +18,9 @@ import trio
 from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.cluster.node import Node
 from p2pledger.engine.directory.config import load_config
-from p2pledger.engine.server.control_pipe import Reporter, run_controlled_node
-from p2pledger.engine.server.open_files import raise_open_file_limit
+from p2pledger.engine.server.hosting.control_pipe import Reporter, run_controlled_node
+from p2pledger.engine.server.hosting.open_files import raise_open_file_limit
 from p2pledger.primitives.errors import InvalidInput, leaf_exceptions
-
-__all__ = ["NodeInThread", "NodesThread"]
 
 
 class NodesThread:

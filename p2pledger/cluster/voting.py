@@ -12,8 +12,8 @@ import trio
 from p2pledger.client.access.directory import describe_node_faults
 from p2pledger.client.access.keyfiles import load_keys
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.changes import Change

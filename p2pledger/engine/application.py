@@ -116,7 +116,7 @@ class BlockSignal(Protocol):
     """Connects an index to the node's block log.
 
     A server's signal also has ``node_port``, its bound port, and ``fed_height``, the newest block that it has written
-    to the index's feed or skipped (``server/index_feed.py``).
+    to the index's feed or skipped (``server/feed/index_feed.py``).
     """
 
     async def wait(self) -> None:

@@ -23,7 +23,6 @@ from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.engine.node.batches import limits_of
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.applications.rows import (
@@ -37,6 +36,7 @@ from p2pledger.primitives.applications.code import ApplicationCode, allow_code, 
 from p2pledger.primitives.applications.values import decode_key, decode_value
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 

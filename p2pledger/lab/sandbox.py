@@ -10,8 +10,7 @@ from typing import Any, Final, Self
 
 from p2pledger import core
 from p2pledger.client.access.keyfiles import development_keypair
-from p2pledger.client.api.amendments import confirm_dropped_items
-from p2pledger.client.api.application_results import (
+from p2pledger.client.api.code.application_results import (
     ApplicationEvent,
     CallResult,
     QueryResult,
@@ -25,6 +24,7 @@ from p2pledger.client.api.application_results import (
 )
 from p2pledger.client.api.ledger_base import FieldInput, normalise_value
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
+from p2pledger.client.api.preparing.amendments import confirm_dropped_items
 from p2pledger.cluster.times import duration_ms
 from p2pledger.engine.directory.applications import (
     ApplicationSource,
@@ -46,12 +46,11 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.rule import BlockContext
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
 from p2pledger.primitives.applications.code import require_votable
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.conversions import convert_integer, convert_text
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -60,10 +59,11 @@ from p2pledger.primitives.market.changes import UpgradeApplication
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id
 from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
-from p2pledger.primitives.notation.operations import parse_operation
+from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.amendments import encode_terms, with_guard
+from p2pledger.primitives.schema.forms import Operation
 
 _ISSUER: Final = "issuer"
 _START_MS: Final = 1_772_409_600_000

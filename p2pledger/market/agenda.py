@@ -28,11 +28,8 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.outcome import NO_TASKS_RUN as NO_TASKS_RUN
-from p2pledger.engine.ledger.outcome import Fault
-from p2pledger.engine.ledger.outcome import ScheduledTasksResult as ScheduledTasksResult
+from p2pledger.engine.ledger.outcome import NO_TASKS_RUN, Fault, ScheduledTasksResult
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue, require_action
@@ -45,7 +42,6 @@ from p2pledger.market.conditions.reorganisations import (
     put_conversion,
 )
 from p2pledger.market.containment import BULK_TASKS, contain, is_compiled, is_rule_fault, suppress_rule_errors
-from p2pledger.market.feature import Handler
 from p2pledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
     end_record_dates,
@@ -71,8 +67,6 @@ from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.sweep import run_sweep
 from p2pledger.primitives.chain.versions import Gate
-
-__all__ = ["HANDLERS", "Handler", "run_due"]
 
 _MAX_FAULTS: Final = 16
 """A block runs at most this many tasks that fault.
@@ -377,6 +371,3 @@ def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
         if not is_rule_fault(error):
             raise
         return ()
-
-
-add_released_names(__name__)

@@ -8,7 +8,7 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger.engine.ledger.books import Readable
-from p2pledger.market.feature import Catalogue, Encumbrancer, Handler
+from p2pledger.market.feature import Catalogue, Handler
 from p2pledger.market.features.accounts.feature import ACCOUNTS
 from p2pledger.market.features.applications.feature import APPLICATIONS
 from p2pledger.market.features.approvals.feature import APPROVALS
@@ -47,8 +47,6 @@ from p2pledger.market.features.rscoin.feature import RSCOIN
 from p2pledger.market.features.settlement.feature import SETTLEMENT
 from p2pledger.market.features.validators.feature import VALIDATORS
 from p2pledger.market.holdings.due import DueKind
-
-__all__ = ["ENCUMBRANCERS", "RULES", "Encumbrancer", "encumbrancer_of"]
 
 CATALOGUE: Final = Catalogue(
     ACCOUNTS,

@@ -17,7 +17,6 @@ from struct import Struct
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.parameters import CALL_WORK, MAX_GAS, WAKE_UP_GAS
 from p2pledger.primitives.codec import U64_MAX
 
@@ -89,6 +88,3 @@ class GasBudget:
         """Charge gas to the block and to the current batch maker. A negative amount is a refund."""
         self.spent += gas
         self.by_maker[self.maker] += gas
-
-
-add_released_names(__name__)

@@ -16,7 +16,6 @@ from functools import reduce
 from operator import or_
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Flow
 from p2pledger.market.conditions.certificates import AuthorisedGuard, CertificateGuard
@@ -47,8 +46,6 @@ from p2pledger.market.rule import (
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-
-__all__ = ["GUARDS", "SUPPLY_GUARDS", "move"]
 
 GUARDS: Final[tuple[Guard, ...]] = (
     RecordGuard(),
@@ -263,6 +260,3 @@ def _sums_after(books: Books, movement: Movement, row: Asset) -> Asset | Flow:
         return replace(flow, arrived=flow.arrived + amount)
     require_no_overflow(flow.departed, amount)
     return replace(flow, departed=flow.departed + amount)
-
-
-add_released_names(__name__)

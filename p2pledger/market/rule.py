@@ -4,29 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.market.gas import GasBudget
-from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.activation import FIRST_RULES
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import MAX_RULE_BYTES, Reason, reason_message
+from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["BlockContext", "Refused", "Rule", "require_account", "require_amount", "require_asset"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
-
-OperationT = TypeVar("OperationT", bound=tx.Operation, contravariant=True)
+OperationT = TypeVar("OperationT", bound=Operation, contravariant=True)
 
 
 MATCHES_PER_BLOCK: Final = 2_048
@@ -183,6 +175,3 @@ def require_native_balance(books: Books, account: bytes, amount: int) -> int:
     if free < amount:
         raise Refused(Reason.INSUFFICIENT_NATIVE)
     return free
-
-
-add_released_names(__name__)

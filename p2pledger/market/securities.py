@@ -14,8 +14,6 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.tables import Table
 
-__all__ = ["SECURITIES_TABLES", "securities_root"]
-
 SECURITIES_TABLES: Final = (
     Table.ACCOUNTS,
     Table.ASSETS,

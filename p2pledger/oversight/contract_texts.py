@@ -10,9 +10,9 @@ from hashlib import sha256
 from itertools import islice
 
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.names import all_decimals
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.references import resolve_identifier
+from p2pledger.client.api.preparing.names import all_decimals
+from p2pledger.client.api.preparing.references import resolve_identifier
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.contracts.clauses import Agreement, hash_text, normalise_text, read_head, render_text, strip_names
 from p2pledger.market.contracts.reading import contracts_in, read_contract

@@ -16,10 +16,7 @@ from typing import Any, Final
 import msgpack
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["MAX_DEPTH", "U64_MAX", "Fields", "Value", "decode", "encode"]
 
 Value = Any
 """A value that the codec can encode: int, bytes, str, a tuple of values, None or bool."""
@@ -167,6 +164,3 @@ class Fields:
             if type(item) is not bytes or (width is not None and len(item) != width):
                 raise self._field_error(name, f"an array of {'' if width is None else f'{width}-byte '}byte strings")
         return items
-
-
-add_released_names(__name__)

@@ -17,12 +17,23 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import MISSING, FrozenInstanceError, fields
 from functools import cache
-from types import CodeType
+from importlib import import_module
+from importlib.util import find_spec
+from types import CodeType, ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.primitives.accelerators import accelerate, layout_of
 
-__all__ = ["dataclass", "defer"]
+
+def import_on_access(package: str) -> Callable[[str], ModuleType]:
+    """Return a package's ``__getattr__`` that imports its modules, so that annotations can name unloaded ones."""
+
+    def load(name: str) -> ModuleType:
+        if find_spec(f"{package}.{name}") is None:
+            raise AttributeError(f"module {package!r} has no attribute {name!r}")
+        return import_module(f"{package}.{name}")
+
+    return load
 
 
 def defer(kind: type[Any], name: str, make: Callable[[type[Any]], object]) -> None:
@@ -43,7 +54,7 @@ class _DeferredAttribute:
 
 
 if TYPE_CHECKING:
-    from dataclasses import dataclass
+    from dataclasses import dataclass as dataclass
 else:
 
     def dataclass(kind=None, /, **options):

@@ -14,10 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.accelerators import accelerate, layout_of
-
-__all__ = ["replace"]
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
@@ -67,7 +64,7 @@ def _make_mutable_class(kind: type[Any]) -> type[Any] | None:
 
 
 if TYPE_CHECKING:
-    from dataclasses import replace
+    from dataclasses import replace as replace
 else:
 
     @accelerate("replace", layout_of)
@@ -84,6 +81,3 @@ def _make_replacer(kind: type[Any], changed: tuple[str, ...]) -> Callable[..., A
         raise TypeError(f"{kind.__name__} has no field {min(unknown)} that can be replaced")
     values = [f"_{names.index(name)}" if name in changed else f"record.{name}" for name in names]
     return generate_constructor(kind, ["record", *[f"_{names.index(name)}" for name in changed]], values, {})
-
-
-add_released_names(__name__)

@@ -25,8 +25,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import DELEGATION_TAG
 
-__all__ = ["Delegation", "Keypair", "verify"]
-
 
 def format_public_key(key: bytes) -> str:
     """Return a key in hexadecimal, a hyphen, and its check digits: the first four bytes of its SHA-256 hash."""

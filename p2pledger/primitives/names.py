@@ -8,21 +8,9 @@ from enum import IntEnum
 from typing import Final
 from unicodedata import normalize
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import ACCOUNT_TAG, KEY_ACCOUNT_TAG, OBJECT_TAG, STAKE_TAG, tagged_hash
-
-__all__ = [
-    "AssetKind",
-    "account_of_key",
-    "asset_id",
-    "asset_text",
-    "node_names",
-    "object_id",
-    "register_code",
-    "stake_id",
-]
 
 MAX_PARTY_NAME_BYTES: Final = 200
 _INSTRUMENT_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}")
@@ -158,6 +146,3 @@ def suggest_account(name: str, parties: Sequence[str]) -> str:
     hint = "BROKER/CUSTOMER needs a sub-account ('p2pledger account open-sub'). Other members give its identifier"
     near = suggest_name(name, [each for each in parties if "/" in each])
     return f"{near} {hint}" if near.endswith("?") else hint
-
-
-add_released_names(__name__)

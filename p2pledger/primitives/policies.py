@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-
-__all__ = ["MAX_POLICY_KEYS", "Policy"]
 
 MAX_POLICY_KEYS: Final = 16
 _MAX_WEIGHT: Final = 2**32 - 1
@@ -68,6 +65,3 @@ class Policy:
 SUSPENDED_POLICY: Final = Policy(1, ((b"\x02" + bytes(31), 1),))
 """The policy of an account whose keys are suspended. Its key is not on the curve, so no signature satisfies it."""
 # The core recognises a sub-account by the zeros of this key (may_be_sub_account in native/market/concerns.c).
-
-
-add_released_names(__name__)

@@ -9,10 +9,6 @@ from __future__ import annotations
 from enum import IntEnum, unique
 from typing import Final, Self
 
-from p2pledger._compat.aliases import add_released_names
-
-__all__ = ["REASONS", "WHOLE_TRANSACTION", "Reason"]
-
 WHOLE_TRANSACTION: Final = 65535
 """The operation index of a receipt whose reason concerns the whole transaction."""
 
@@ -390,6 +386,3 @@ def refusing_rule_name(code: int, rule: str, operation: str = "") -> str:
     if code == Reason.UNAUTHORISED:
         return f"who signs {operation}" if operation else "who signs for the payer of the fee"
     return operation or "form of transactions"
-
-
-add_released_names(__name__)

@@ -6,7 +6,7 @@ import logging
 from functools import lru_cache
 from typing import Final
 
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.governance.rows import BylawRow
 from p2pledger.primitives.market.definitions import Definition, is_well_formed, read_definitions

@@ -9,9 +9,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_text

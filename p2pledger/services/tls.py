@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from p2pledger.engine.server.monitoring import Metrics, label_set
+from p2pledger.engine.server.observability.monitoring import Metrics, label_set
 from p2pledger.primitives.errors import BadConfiguration
 
 if TYPE_CHECKING:

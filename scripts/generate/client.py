@@ -11,7 +11,8 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from p2pledger.market.catalogue import RULES
-from p2pledger.primitives.schema.forms import Account, operation_name
+from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.schema.forms import operation_name
 from scripts.generate import PACKAGE, notice
 from scripts.generate.operations_stub import operations_stub
 
@@ -23,23 +24,23 @@ QUESTIONS = [
     "engine/rpc/queries.py:NodeQueries",
     "client/api/views/base.py:Views",
     "client/api/views/*.py:(Views)",
-    "client/api/queries.py:Queries",
+    "client/api/reading/queries.py:Queries",
 ]
 WRAPPED = {
     "Ledger": [
         "client/api/ledger_base.py:LedgerBase",
-        "client/api/*.py:(LedgerBase)",
+        "client/api/**/*.py:(LedgerBase)",
         "client/api/ledger.py:Ledger",
     ],
     "Client": [
         *QUESTIONS,
-        "client/api/shared_reads.py:SharedReads",
+        "client/api/reading/shared_reads.py:SharedReads",
         "engine/rpc/read_barrier.py:ReadBarriers",
-        "client/api/submissions.py:Submissions",
-        "client/api/deliveries.py:ReliableSubmitter",
+        "client/api/sending/submissions.py:Submissions",
+        "client/api/sending/deliveries.py:ReliableSubmitter",
         "client/api/client.py:Client",
     ],
-    "Earlier": [*QUESTIONS, "client/api/index.py:IndexClient", "client/api/index.py:Earlier"],
+    "Earlier": [*QUESTIONS, "client/api/reading/index.py:IndexClient", "client/api/reading/index.py:Earlier"],
     "LightClient": ["client/light/client.py:LightClient"],
     "Cluster": ["cluster/local.py:Cluster"],
     "LinkedLedgers": ["services/relay/linked.py:LinkedLedgers"],
@@ -117,7 +118,7 @@ def classes_at(place: str) -> dict[tuple[str, str], ast.ClassDef]:
 
 def subclasses_in(folder: Path, base: str) -> dict[tuple[str, str], dict[str, bool]]:
     """Return the methods of the classes in a folder that have this base alone."""
-    found = {key: node for path in sorted(folder.glob("*.py")) for key, node in classes_in(path).items()}
+    found = {key: node for path in sorted(folder.rglob("*.py")) for key, node in classes_in(path).items()}
     return {key: methods_of(node) for key, node in found.items() if list(map(ast.unparse, node.bases)) == [base]}
 
 

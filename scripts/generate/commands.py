@@ -13,7 +13,7 @@ from p2pledger.cli.app import app
 from p2pledger.cli.layout import SECTIONS, entries_below, former_spellings
 from p2pledger.cli.output import ExitCode
 from p2pledger.cli.tree import Group
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from scripts.generate import DOCS
 from scripts.generate.markdown import DO_NOT_EDIT, anchor_of, cell, page_text, paragraphs, section_files
 from scripts.generate.operations import place_of

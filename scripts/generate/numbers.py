@@ -23,6 +23,7 @@ from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.conditions.parties import KeyedAccount, Rekeying, SubAccount, SubAccountByCustomer
 from p2pledger.market.conditions.permissions import Flagging
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.conditions.reorganisations import Converting, Reorganised
 from p2pledger.market.conditions.retired import MAX_RETIRED_ENTRIES, Horizon, RetiredIds
 from p2pledger.market.conditions.rulebook import ArticleRow
@@ -40,7 +41,7 @@ from p2pledger.market.features.offers.ended import EndedOffer
 from p2pledger.market.features.offers.indexes import OFFERS_BY_ASSET
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.features.programs import host, receipts, running
-from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot
+from p2pledger.market.features.programs.rows import File, FileRow, Slot
 from p2pledger.market.features.retention.feature import PAGE_COST
 from p2pledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
 from p2pledger.market.features.settlement import indexes

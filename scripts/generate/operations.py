@@ -13,20 +13,11 @@ from p2pledger.market.catalogue import FEATURES, RULES
 from p2pledger.market.move import GUARDS, SUPPLY_GUARDS
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.notation.descriptions import describe_expected
 from p2pledger.primitives.notation.meanings import default_text, field_docstring
-from p2pledger.primitives.notation.operations import describe_expected
 from p2pledger.primitives.reasons import REASONS
-from p2pledger.primitives.schema.forms import (
-    Field,
-    ListOf,
-    Operation,
-    Record,
-    Row,
-    Salt,
-    SchemaFields,
-    Shape,
-    operation_name,
-)
+from p2pledger.primitives.schema.fields import Field, Salt, Shape
+from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row, SchemaFields, operation_name
 from scripts.generate import DOCS
 from scripts.generate.markdown import DO_NOT_EDIT, section_files
 

@@ -11,10 +11,32 @@ from inspect import getdoc
 from textwrap import wrap
 
 from p2pledger.client.api.market import EXTRA_FIELDS, IMPLIED_FIELDS
-from p2pledger.client.api.zones import OPERATION_WITH_ZONE
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field
+from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE
+from p2pledger.primitives.notation.operations import is_optional_field
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.schema import forms as f
 from p2pledger.primitives.schema.amendments import stated_fields
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Amount,
+    AssetName,
+    Blob,
+    Choice,
+    Day,
+    Digest,
+    Field,
+    Instrument,
+    Number,
+    PublicKey,
+    Reference,
+    RegisterCode,
+    Salt,
+    Signature,
+    SigningPolicy,
+    Switch,
+    Text,
+    TimeMs,
+)
 
 START = """\
 # mypy: disable-error-code="empty-body"
@@ -29,25 +51,25 @@ _Record: TypeAlias = str | Mapping[str, object] | Sequence[object]
 class Operations(Generic[_T]):"""
 
 
-def type_of(field: f.Field) -> str:
+def type_of(field: Field) -> str:
     match field:
         case f.ListOf():
             return f"str | Sequence[{type_of(field.item)}]"
         case f.Record() | f.Row():
             return "_Record"
-        case f.Reference() | f.Instrument():  # A proposal has a number, and a reference or a symbol may be one.
+        case Reference() | Instrument():  # A proposal has a number, and a reference or a symbol may be one.
             return "str | bytes | int"
-        case f.Account() | f.AssetName() | f.RegisterCode():
+        case Account() | AssetName() | RegisterCode():
             return "str | bytes"
-        case f.Salt() | f.Digest() | f.PublicKey() | f.Signature() | f.Blob():
+        case Salt() | Digest() | PublicKey() | Signature() | Blob():
             return "str | bytes"
-        case f.Number() | f.Amount() | f.TimeMs() | f.Day() | f.Text():
+        case Number() | Amount() | TimeMs() | Day() | Text():
             return "_Number"
-        case f.Choice():
+        case Choice():
             return "str | int"
-        case f.Switch():
+        case Switch():
             return "bool | str"
-        case f.SigningPolicy():
+        case SigningPolicy():
             return "str"
     raise NotImplementedError(field)
 

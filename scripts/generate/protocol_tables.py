@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.rulebook import ARTICLES
 from p2pledger.market.holdings.buckets import FACTS
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading import readers
+from p2pledger.market.overview.views import AUDIENCES
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket
@@ -94,7 +94,7 @@ DESCRIBED: dict[str, Callable[[str], Iterable[str]]] = {
     "state-tables": lambda held: described(held, ("table", "name", "key", "value"), numbered(Table)),
     "scheduled-tasks": lambda held: described(held, ("kind", "name", "task", "cost"), numbered(DueKind)),
     "views": lambda held: described(
-        held, ("view", "arguments", "response"), [(f"`{name}`",) for name in sorted(readers.VIEWS)]
+        held, ("view", "arguments", "response"), [(f"`{name}`",) for name in sorted(AUDIENCES)]
     ),
 }
 """Tables with hand-written columns. Each function takes the table as the page holds it."""

@@ -16,7 +16,7 @@ from typing import Any, Protocol, get_overloads
 import p2pledger
 from p2pledger.client.api.generated.operations import Operations
 from p2pledger.primitives.notation.meanings import field_docstring
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from scripts.generate import DOCS
 from scripts.generate.markdown import cell, page_text, paragraphs, section_files
@@ -38,7 +38,7 @@ PUBLIC_MODULES: tuple[str, ...] = (
     "p2pledger.oversight.pfmi",
     "p2pledger.validation",
 )
-"""The public modules added after 0.2.0. To publish one, give it ``__all__`` and list it here; that is permanent."""
+"""The public modules beside the package's root. To publish one, give it ``__all__`` and list it here."""
 
 PYTHON_GROUPS = {
     "ledger": (
@@ -471,16 +471,9 @@ trio.run(main)
 
 ## Public API
 
-Every name that a release has exported, from any module, stays importable under the same path. If the module has
-moved, its present path is public too. The methods and attributes that exported classes had in 0.4.0 also stay.
-
-A released name that this reference does not list may be an alias of a newer one; `p2pledger/_compat/renamed.py` has
-the pairs. You can import, call and override it, and assign to an attribute by it. Use the new name for type checking,
-and to patch a function, method or constant.
-
-This reference lists the methods that applications should call. A module, name, method or attribute that is added after
-0.4.0 is internal unless this reference documents it, even without a leading underscore. Any release may change or
-remove it.
+The public API consists of the names, methods and attributes that this reference or a guide documents. Everything else
+is internal, even without a leading underscore, and any release may change or remove it. The
+[upgrade page](../operating/upgrading.md) has a step for each change to the public API.
 
 Import names from `p2pledger`, unless their page is named after another module.
 

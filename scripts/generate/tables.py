@@ -19,6 +19,7 @@ from p2pledger.engine.directory import config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc import health
 from p2pledger.market.features.settlement.views.reasons import MEANINGS as MEANINGS_OF_CODES
+from p2pledger.market.overview.views import AUDIENCES
 from p2pledger.market.reading import readers
 from p2pledger.primitives.chain.parameters import Parameters
 from scripts.generate import DOCS
@@ -77,9 +78,7 @@ def readers_table() -> list[str]:
     lines = ["| disclosed | queries | views | tables |", "|---|---|---|---|"]
     for tells in readers.Tells:
         tables = keyed if tells is readers.Tells.OWN else listed(readers.TABLES, tells)
-        lines.append(
-            f"| {tells.value} | {listed(readers.QUERIES, tells)} | {listed(readers.VIEWS, tells)} | {tables} |"
-        )
+        lines.append(f"| {tells.value} | {listed(readers.QUERIES, tells)} | {listed(AUDIENCES, tells)} | {tables} |")
     return lines
 
 

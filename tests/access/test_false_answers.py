@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from p2pledger import P2PLedgerError, connect, sync
-from p2pledger.client.api import confirmed_outcomes
-from p2pledger.client.api.client import NotFinalInTime
+from p2pledger.client.api.sending import confirmed_outcomes
+from p2pledger.client.api.sending.deliveries import NotFinalInTime
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc import witnesses
 from p2pledger.engine.rpc.agreement import MAX_HEIGHT_SPREAD, UNCONFIRMED_QUERIES

@@ -7,7 +7,7 @@ import trio
 
 from p2pledger import Cluster, Moved, connect
 from p2pledger.client.access.consortium import node_directory
-from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.reading.index import connect_index
 from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.primitives.chain.messages import Answer
 from p2pledger.primitives.responses.history import Position

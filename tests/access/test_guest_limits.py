@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from p2pledger.engine.network.admission import Admission
-from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.events import CLIENT, Identity
 from p2pledger.engine.network.transport.callers import Caller
 from p2pledger.engine.network.transport.guests import GuestLimits
 from p2pledger.market.overview.views import AUDIENCES

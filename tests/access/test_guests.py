@@ -15,12 +15,15 @@ import trio
 
 from p2pledger import P2PLedgerError, sync
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.index import connect_index
-from p2pledger.client.api.party_cache import fetch_parties
+from p2pledger.client.api.preparing.party_cache import fetch_parties
+from p2pledger.client.api.reading.index import connect_index
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.tables import Party, Table
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import OBSERVER, LocalIdentity, connect, open_session
+from p2pledger.engine.network.events import OBSERVER
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport.guests import MAX_SESSIONS_PER_GUEST
+from p2pledger.engine.network.transport.opening import connect, open_session
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.guests import GUEST_QUERIES, GUEST_TABLES
 from p2pledger.market.serving.queries import KINDS
@@ -30,7 +33,6 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.changes import ExpelMember, SetParameter
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.history import Position
-from p2pledger.services.web.launcher import folder_of
 from tests.access.investors import CASH, NODE, OTHER, SHARE, investor_network
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.polling import await_until

@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger import LightClient, P2PLedgerError, sync
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.names import fetch_rows
+from p2pledger.client.api.preparing.names import fetch_rows
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.lookalikes import NameKind

@@ -9,8 +9,9 @@ import trio
 from p2pledger import KeyFile, Keypair, P2PLedgerError, accept_risk, sync
 from p2pledger.client.access.invitations import Invitation
 from p2pledger.client.access.network_file import NetworkFile
-from p2pledger.client.api.client import Client, ConnectionLost, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed
 from p2pledger.market.serving.members import MAX_SEARCHED_DRAFTS
 from p2pledger.primitives.market.drafts import PostDraft, encode_operations
 from p2pledger.primitives.policies import Policy

@@ -9,7 +9,7 @@ import trio
 
 from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, accept_risk, connect, sync
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.api.index import IndexClient, connect_index
+from p2pledger.client.api.reading.index import IndexClient, connect_index
 from p2pledger.market.index.past import Past
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.services.web.guard import Reach

@@ -3,8 +3,8 @@
 import pytest
 
 from p2pledger import sync
+from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.services.importing import run as importing
-from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from tests.access.investors import CASH, NODE, investor_network, office_of
 from tests.access.offices import BOB_LEI, counterparty_of, send_message, write_trade
 from tests.cli.conftest import p2pledger as p2pledger

@@ -8,10 +8,10 @@ import trio
 
 from p2pledger import Cluster, Moved, connect
 from p2pledger.client.access.consortium import node_directory
-from p2pledger.client.api import confirmed_outcomes
-from p2pledger.client.api.index import connect_index
-from p2pledger.client.api.retired import open_history
-from p2pledger.client.api.upgrade_risks import upgrade_risks
+from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
+from p2pledger.client.api.reading.index import connect_index
+from p2pledger.client.api.reading.retired import open_history
+from p2pledger.client.api.sending import confirmed_outcomes
 from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Submitted

@@ -8,7 +8,7 @@ import trio
 
 from p2pledger import Cluster, KeyFile, Keypair, accept_risk, connect
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.events import Events
+from p2pledger.client.api.features.events import Events
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.rpc import client_keys, connection
 from p2pledger.engine.rpc.connection import Endpoint, NodeRefused

@@ -16,14 +16,17 @@ import trio
 
 from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.client import Client, ConnectionLost
-from p2pledger.client.api.index import IndexClient, connect_index
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.index import IndexClient, connect_index
 from p2pledger.client.confidential import messages
 from p2pledger.client.confidential.channel import open_channel
 from p2pledger.client.confidential.reading import all_pools
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import OBSERVER, LocalIdentity, connect, open_session
+from p2pledger.engine.network.events import OBSERVER
+from p2pledger.engine.network.handshake import LocalIdentity
+from p2pledger.engine.network.transport.opening import connect, open_session
+from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.market.changes import AdmitReader, DropReader, ExpelMember, SetRoles
 from p2pledger.primitives.market.parties import RoleNumber

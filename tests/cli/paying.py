@@ -14,13 +14,13 @@ from typer.testing import CliRunner
 
 from p2pledger import Draft, sync
 from p2pledger.cli.app import app
-from p2pledger.client.api.submissions import Submissions
+from p2pledger.client.api.sending.submissions import Submissions
 from p2pledger.client.confidential import messages
 from p2pledger.client.confidential.channel import Channel
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
 from p2pledger.lab.demo.rscoin import MONEY
+from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.services.iso20022.example import example
-from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.services.relay.terms import save_terms
 from p2pledger.services.rscoin.committee import Committee
 from tests.client.api.market_calls import BOND, CASH, transfer_call

@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger import InvalidInput, sync
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.drafting.drafts import Draft
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 RULES = {"by": "CSDC", "asset": BOND}

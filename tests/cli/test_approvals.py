@@ -10,9 +10,10 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.client.api.approvals import ApprovalQueue
-from p2pledger.client.api.client import Refused, TimedOut
-from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.drafting.approvals import ApprovalQueue
+from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.client.api.outcomes import Refused
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.approvals import AddApprovalStep
 from p2pledger.primitives.names import genesis_account_id, opened_account_id

@@ -9,7 +9,9 @@ import trio
 import p2pledger as library
 from p2pledger import sync
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, Names, merge_lists, parse_field
+from p2pledger.primitives.notation.operations import merge_lists
+from p2pledger.primitives.notation.parser import parse_field
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME, Names
 from p2pledger.replication import replicate
 from tests.client.replica.journal import Journal
 

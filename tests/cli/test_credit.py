@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import RequestFailed
+from p2pledger.engine.rpc.connection import RequestFailed
 from tests.cli.commands import Command
 from tests.cli.conftest import running_cluster
 

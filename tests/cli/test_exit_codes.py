@@ -8,13 +8,13 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.client.access.consortium import MemberPlan, node_directory
-from p2pledger.client.api import program_calls
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.code import program_calls
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
 from p2pledger.client.replica.entries import EntriesPruned
 from p2pledger.client.replica.feed import Feed
 from p2pledger.cluster import status
-from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, SCRUB_FILE
+from p2pledger.engine.server.integrity.scrubbing import DAMAGE_KINDS, SCRUB_FILE
 from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.chain.transactions import Pay

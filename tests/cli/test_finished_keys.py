@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import InvalidInput, Reason, sync
-from p2pledger.client.api import clocks, outbox
+from p2pledger.client.api.sending import clocks, outbox
 from p2pledger.primitives.text.dates import DAY_MS, time_text
 from tests.client.api.market_calls import BOND, CASH, local_cluster, transfer_call
 

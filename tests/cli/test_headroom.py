@@ -10,9 +10,9 @@ import trio.testing
 
 from p2pledger.engine.ledger.state_size import memory_bytes, table_sizes
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.resources import read_memory
-from p2pledger.engine.server.usage_log import log_usage, read_usage
+from p2pledger.engine.server.loop.resources import read_memory
+from p2pledger.engine.server.observability.journal import Journal
+from p2pledger.engine.server.observability.usage_log import log_usage, read_usage
 from p2pledger.oversight.verification.headroom import headroom_checks
 from tests.market.small_market import founded
 

@@ -8,7 +8,7 @@ import trio
 
 from p2pledger import Client, InvalidInput, P2PLedgerError, Reason, RequestFailed, sync
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.idempotency import request_digest
+from p2pledger.client.api.sending.idempotency import request_digest
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.names import genesis_account_id

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from p2pledger import Client, sync
-from p2pledger.client.api.client import TimedOut
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.rpc.connection import TimedOut
+from p2pledger.engine.server.hosting.children import module_command
 from tests.cli.conftest import environment
 from tests.client.api.market_calls import BOND, CASH
 from tests.polling import wait_until

@@ -10,7 +10,7 @@ import pytest
 
 from p2pledger.cli.operating.manual import docs, find_page, find_section
 from p2pledger.cli.output import say_refusal
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.web.app import RESOURCES
 from p2pledger.services.web.openapi import described

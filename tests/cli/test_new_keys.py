@@ -7,11 +7,11 @@ import pytest
 from p2pledger import Draft, InvalidInput, Keypair, accept_risk, sync
 from p2pledger.client.access.cards import InstitutionCard
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.client.api import references
+from p2pledger.client.api.preparing import references
 from p2pledger.primitives.keys import format_public_key, parse_public_key
 from p2pledger.primitives.names import genesis_account_id
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
-from p2pledger.primitives.schema.forms import SigningPolicy
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
+from p2pledger.primitives.schema.fields import SigningPolicy
 from tests.services.venues.files import directory_of
 
 NEW = Keypair.from_seed(b"a key in a safe".ljust(32))

@@ -5,7 +5,7 @@ import os
 from contextlib import closing
 from pathlib import Path
 
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.storage.holds import place_hold
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.oversight.verification.node_checks import node_checks

@@ -13,7 +13,7 @@ import trio
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import key_path
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.retired import open_history
+from p2pledger.client.api.reading.retired import open_history
 from p2pledger.client.confidential import past_blocks
 from p2pledger.client.confidential.audit import audit_pool
 from p2pledger.client.confidential.disclosing import write_opening

@@ -29,11 +29,11 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.remote import table_rows
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.hosting.children import module_command
 from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY, found_money
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.drafts import encode_operations
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from tests.cli.paying import CALLS, COMMANDS, DOLLAR, NOTE, SHARE, WAYS, A, B, run_in_process
 from tests.client.api.market_calls import BOND, CASH
 from tests.forking import REPOSITORY

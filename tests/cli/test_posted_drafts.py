@@ -9,8 +9,10 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.client.api.client import Client, Refused, Viewed
-from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.client.api.outcomes import Refused
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.cli.commands import Command

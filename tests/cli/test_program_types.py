@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from p2pledger import Refused, core, sync
-from p2pledger.client.api import program_calls
+from p2pledger.client.api.code import program_calls
 from p2pledger.client.api.program_results import ProgramFailed
 from p2pledger.client.programs.compiler import compile_file, compile_source
 from p2pledger.client.programs.values import to_json_value, value_text

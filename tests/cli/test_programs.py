@@ -180,7 +180,9 @@ def test_the_first_autocallable_is_not_deployed_and_is_verified_with_a_warning(r
     terms = ["broker-2", CNY, "100", "0", "CCDC", "INDEX", "100%", "70%", ["today+3"]]
     with pytest.raises(InvalidInput, match="earlier template"):
         ledger.deploy_program("broker-1", TEMPLATE_FOLDER / "autocallable_1.vy", terms)
-    monkeypatch.setattr("p2pledger.client.api.program_calls.require_deployable", len)  # An earlier release deploys it.
+    monkeypatch.setattr(
+        "p2pledger.client.api.code.program_calls.require_deployable", len
+    )  # An earlier release deploys it.
     for name, warnings in (("autocallable_1", 1), ("autocallable", 0)):
         ledger.deploy_program("broker-1", TEMPLATE_FOLDER / f"{name}.vy", terms).check()
         found = json.loads(run("program", "verify", name, "--json"))

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.client.api.proposals import ProposalFile, change_text, change_to_table, parse_ranking
+from p2pledger.client.api.preparing.proposals import ProposalFile, change_text, change_to_table, parse_ranking
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter
-from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.notation.values import Names
 from tests.client.api.amended_records import Client
 from tests.market.market_world import founded
 

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from p2pledger import InvalidInput, Reason, Transfer, asset_id, connect, sync
-from p2pledger.client.api.account_statement import account_statement
+from p2pledger.client.api.reading.account_statement import account_statement
 from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.names import genesis_account_id
@@ -38,8 +38,8 @@ def test_a_stream_from_now_begins_when_it_is_opened(cluster):
 @pytest.mark.parametrize(("has_outage", "has_ages"), [(False, True), (True, True), (False, False)])
 def test_a_blocked_event_loop_misses_no_payment(cluster, monkeypatch, has_outage, has_ages):
     if not has_ages:  # As with a node of release 0.5.0.
-        monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
-        monkeypatch.setattr("p2pledger.client.api.clocks.CLOCK_QUERY", "unknown")
+        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
+        monkeypatch.setattr("p2pledger.client.api.sending.clocks.CLOCK_QUERY", "unknown")
     payer = cluster.ledger("broker-1")
 
     def pay():
@@ -89,9 +89,11 @@ def test_a_payment_that_overtakes_the_opening_query_is_not_missed(cluster, monke
 @pytest.mark.parametrize("source", ["ages", "restart", "block times"])
 def test_a_payment_that_is_in_flight_at_the_opening_is_not_missed(cluster, monkeypatch, source):
     """Its block is proposed before the opening, and becomes final before the client's first query."""
-    monkeypatch.setattr("p2pledger.client.api.stream_start._MARGIN_MS", 0)  # As if finality had stalled for longer.
+    monkeypatch.setattr(
+        "p2pledger.client.api.reading.stream_start._MARGIN_MS", 0
+    )  # As if finality had stalled for longer.
     if source == "block times":
-        monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
+        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
     payer, is_proposed, is_opened = cluster.ledger("broker-1"), Event(), Event()
 
     def stall(name):
@@ -132,10 +134,10 @@ def test_a_payment_that_is_in_flight_at_the_opening_is_not_missed(cluster, monke
 @pytest.mark.parametrize(("source", "has_read"), [("restart", True), ("restart", False), ("block times", False)])
 def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, source, has_read):
     margin_s = 2
-    monkeypatch.setattr("p2pledger.client.api.stream_start._MARGIN_MS", 1_000 * margin_s)
-    monkeypatch.setattr("p2pledger.client.api.stream_start._PROMPT_MS", 0)
+    monkeypatch.setattr("p2pledger.client.api.reading.stream_start._MARGIN_MS", 1_000 * margin_s)
+    monkeypatch.setattr("p2pledger.client.api.reading.stream_start._PROMPT_MS", 0)
     if source == "block times":
-        monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
+        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
     payers = {name: cluster.ledger(name) for name in ("broker-1", "broker-3")}
     proposed, is_opened = [Event(), Event()], Event()
     finalise, build = Node._try_finalise, Node._try_build
@@ -181,11 +183,11 @@ def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, s
 
 @pytest.mark.slow
 def test_a_fast_clock_hides_no_payment_at_a_node_of_0_5_0(cluster, monkeypatch):
-    monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
-    monkeypatch.setattr("p2pledger.client.api.clocks.CLOCK_QUERY", "unknown")
-    monkeypatch.setattr("p2pledger.client.api.stream_start._PROMPT_MS", 60_000)
+    monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
+    monkeypatch.setattr("p2pledger.client.api.sending.clocks.CLOCK_QUERY", "unknown")
+    monkeypatch.setattr("p2pledger.client.api.reading.stream_start._PROMPT_MS", 60_000)
     an_hour_ahead = SimpleNamespace(monotonic=time.monotonic, time_ns=lambda: time.time_ns() + 3_600 * 10**9)
-    monkeypatch.setattr("p2pledger.client.api.stream_start.time", an_hour_ahead)
+    monkeypatch.setattr("p2pledger.client.api.reading.stream_start.time", an_hour_ahead)
     payer = cluster.ledger("broker-1")
 
     async def follow():

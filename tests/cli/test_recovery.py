@@ -8,8 +8,8 @@ import pytest
 
 from p2pledger import accept_risk, sync
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.client import NodeRefused, RequestFailed
-from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.reading.index import connect_index
+from p2pledger.engine.rpc.connection import NodeRefused, RequestFailed
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from tests.cli.commands import Command
 from tests.cli.market import BOND, CASH, alone

@@ -10,8 +10,8 @@ from functools import partial
 import pytest
 
 from p2pledger import InvalidInput, PeerFault, aio, sync
-from p2pledger.client.api import resolver
-from p2pledger.client.api.routes import fetch_route
+from p2pledger.client.api.features.routes import fetch_route
+from p2pledger.client.api.preparing import resolver
 from p2pledger.client.api.views.base import Viewed
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.names import asset_id

@@ -12,7 +12,7 @@ import trio
 
 from p2pledger import KeyFile
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.hosting.children import module_command
 from p2pledger.primitives.market.rscoin import MintetteAddress, scheme_id
 from p2pledger.primitives.names import asset_id
 from p2pledger.services.rscoin.committee import committee_of

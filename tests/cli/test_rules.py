@@ -9,7 +9,7 @@ from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.cluster.approving import approve
 from p2pledger.cluster.rules import lay_out, rules_standing
 from p2pledger.engine.server.rules_file import RulesProposal
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.services.importing.market import Market
 from tests.cli.commands import Command
 

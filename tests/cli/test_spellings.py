@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.cli.trading import market
 from p2pledger.cli.trading.spellings import ACTORS, option_name, option_names
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from tests.documented_commands import DOCUMENTS
 
 HOLD = "instruction hold --instruction T-1"

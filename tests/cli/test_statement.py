@@ -14,7 +14,7 @@ from decimal import Decimal
 import pytest
 
 from p2pledger.client.access.consortium import Consortium, MemberPlan
-from p2pledger.client.api.account_statement import account_statement
+from p2pledger.client.api.reading.account_statement import account_statement
 from p2pledger.market.history.packed import OF_ACCOUNT, POSTINGS
 from p2pledger.market.index.reader import INDEX_FILE
 from p2pledger.primitives.names import genesis_account_id, opened_account_id

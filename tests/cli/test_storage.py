@@ -9,7 +9,7 @@ import pytest
 from p2pledger.client.access.consortium import node_directory
 from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.server.disk_usage import usage_of
-from p2pledger.engine.server.pruning import prune_directory
+from p2pledger.engine.server.store.pruning import prune_directory
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command

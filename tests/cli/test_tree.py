@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.cli.layout import GUESSES, ROOT, entries_below, former_spellings
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from tests.cli.commands import Command
 
 TREE = get_command(app)

@@ -79,7 +79,7 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
 
 def test_a_program_bound_to_an_older_node_still_votes_for_the_rules_of_its_release(tmp_path, monkeypatch, caplog):
     run_older(monkeypatch, "CCDC", "CSDC", "VENUE-A", "VENUE-B")
-    monkeypatch.setattr("p2pledger.engine.server.health.Monitor._connected_peers", lambda _: ())
+    monkeypatch.setattr("p2pledger.engine.server.observability.health.Monitor._connected_peers", lambda _: ())
     with sync.Cluster(4, seed=7, directory=tmp_path / "net", rules=4, opening=False, processes=False) as cluster:
         market = cluster.ledger(node="CCDC").market
 

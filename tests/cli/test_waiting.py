@@ -9,7 +9,7 @@ import pytest
 from p2pledger import sync
 from p2pledger.cli.shared.waiting import ALWAYS, DEPENDS
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 

@@ -9,7 +9,7 @@ from p2pledger.cli.oversight.orders import order_table
 from p2pledger.cli.trading.tasks import break_table
 from p2pledger.lab.demo.scenario import Clock, expanded
 from p2pledger.primitives.names import asset_id, genesis_account_id
-from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.views import BreakLine, OrderLine, OrderRecord
 from tests.cli.commands import Command
 from tests.cli.market import BOND, CASH, Place, instruct

@@ -11,7 +11,7 @@ import trio
 
 import p2pledger
 from p2pledger import ExternalSigner, KeyFile, aio, sync
-from p2pledger.client.api.client import ConnectionLost
+from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from tests.client.external_signer import SIGNER
 from tests.client.styles import close, first, in_each_style, linked_clusters, listed, result, using

@@ -7,7 +7,7 @@ import pytest
 
 import p2pledger
 from p2pledger import InvalidInput, sync
-from p2pledger.client.api.account_statement import account_statement
+from p2pledger.client.api.reading.account_statement import account_statement
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.validation import Sandbox
 from tests.client.replica.journal import Journal

@@ -11,7 +11,6 @@ from p2pledger.client.access.keyfiles import key_path
 from tests.cluster.institutions.market import market_in
 
 ALLOWED = (
-    "_compat",
     "_core",
     "_reference",
     "aio",
@@ -119,5 +118,5 @@ def test_connecting_and_trading_import_no_node(request, program, way):
     options = request.getfixturevalue(way)
     everything = json.loads(run(f"import json, sys\nOPTIONS = {options!r}\n{PROGRAMS[program]}"))
     assert [name for name in own(everything) if name not in PACKAGES and not within(name, *ALLOWED)] == []
-    assert "client.api.ballots" in own(everything)
+    assert "client.api.features.ballots" in own(everything)
     assert [name for name in everything if within(name, "sqlite3")] == []

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster, Draft, asset_id, sync
-from p2pledger.client.api.client import ConnectionLost, TimedOut
+from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
 from tests.client.confidential.desk import REGULATORS, open_pools

@@ -10,7 +10,7 @@ from textwrap import indent
 import pytest
 
 from p2pledger import Ledger
-from p2pledger.client.api.trading import OrderFields
+from p2pledger.client.api.features.trading import OrderFields
 from p2pledger.primitives.market.trading import EnterTradingOrder
 
 REPOSITORY = Path(__file__).parents[2]

@@ -5,10 +5,11 @@ from typing import assert_type
 
 import p2pledger
 from p2pledger import Event, Genesis, Outcome, aio, sync
-from p2pledger.client.api.client import HoldingsAnswer, Viewed
+from p2pledger.client.api.features.trading import TradingOrder
 from p2pledger.client.api.program_results import ProgramOutcome
-from p2pledger.client.api.trading import TradingOrder
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.primitives.responses.directory import Readers
+from p2pledger.primitives.responses.queries import HoldingsAnswer
 
 
 def operations(ledger: sync.Ledger, account: bytes, side: str) -> None:

@@ -24,10 +24,10 @@ from random import Random
 import trio
 
 from p2pledger import Reason, StaleAnswer, allow_stale, asset_id
-from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proposal import Proposal
 from p2pledger.cluster.validator_sets import sets_of
+from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from tests.polling import await_until
 
 MAX_AGE_S = 5.0

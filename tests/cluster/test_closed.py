@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from p2pledger import Cluster
-from p2pledger.client.api.client import RequestFailed
 from p2pledger.cluster.readers import decision
+from p2pledger.engine.rpc.connection import RequestFailed
 
 CASH = "CNY@ICBC"
 

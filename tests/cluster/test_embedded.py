@@ -20,10 +20,10 @@ import trio
 import p2pledger
 from p2pledger import ExternalSigner, KeyFile, aio, run_node, sync
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.api.client import TimedOut
 from p2pledger.cluster import snapshots
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import mark_original
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError
 from tests.client.external_signer import SIGNER
 from tests.cluster.institutions.market import market_in

@@ -9,9 +9,10 @@ from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Operation, SetValidators, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import SetValidators, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.schema.forms import Operation
 from tests.cluster.nodes import PROCESSES
 from tests.polling import await_until
 

@@ -17,7 +17,8 @@ import pytest
 import trio
 
 from p2pledger import Changed, Cluster, Moved, aio, asset_id, delivery_versus_payment
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
+from p2pledger.engine.rpc.connection import RequestFailed
 from tests.polling import await_until
 from tests.sizes import sized
 

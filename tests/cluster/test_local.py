@@ -12,9 +12,11 @@ import trio
 
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, ProcessIdentity
-from p2pledger.client.api.client import CannotConnect, Client
+from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.processes import NodeFailed, NodeProcess
+from p2pledger.cluster.node import NodeFailed
+from p2pledger.cluster.processes import NodeProcess
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import asset_id

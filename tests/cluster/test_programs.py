@@ -3,10 +3,10 @@
 import pytest
 
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.client import RequestFailed
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.ledger.proofs import verify
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram

@@ -8,7 +8,7 @@ import pytest
 from p2pledger import core
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.processes import NodeFailed
+from p2pledger.cluster.node import NodeFailed
 from p2pledger.cluster.resume import ledger_ahead_ms, waits_for
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block

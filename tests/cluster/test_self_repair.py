@@ -15,8 +15,8 @@ import trio
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.engine.server import scrubbing
-from p2pledger.engine.server.scrubbing import SCRUB_FILE, Progress, Scrubber
+from p2pledger.engine.server.integrity import scrubbing
+from p2pledger.engine.server.integrity.scrubbing import SCRUB_FILE, Progress, Scrubber
 from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.oversight.verification.stores import audit_directory
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer

@@ -15,7 +15,7 @@ from p2pledger.cluster.nodes import Nodes
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.skipped_time import MAX_BLOCKS, MAX_ROUTINE_BLOCKS, SkippedTime
-from p2pledger.engine.server import control_pipe
+from p2pledger.engine.server.hosting import control_pipe
 from p2pledger.market.application import MARKET
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.text.dates import DAY_MS, day_text

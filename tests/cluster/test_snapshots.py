@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import trio
 
-from p2pledger.client.api.events import Moved
+from p2pledger.client.api.features.events import Moved
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.local import Cluster

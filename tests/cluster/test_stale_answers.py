@@ -9,7 +9,7 @@ import trio
 
 import p2pledger
 from p2pledger import StaleAnswer, aio, allow_stale, sync
-from p2pledger.client.api import index
+from p2pledger.client.api.reading import index
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.rpc import failover
 from tests.cluster.institutions.market import p2pledger as command

@@ -7,9 +7,10 @@ import pytest
 import trio
 
 import p2pledger
-from p2pledger.client.api.client import CannotConnect, TimedOut
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.processes import NodeFailed
+from p2pledger.cluster.node import NodeFailed
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import TimedOut
 from tests.polling import await_until
 from tests.sizes import sized
 

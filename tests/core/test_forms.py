@@ -13,9 +13,9 @@ from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransactio
 from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.schema.fields import Choice
 from p2pledger.primitives.schema.forms import (
     MAX_DEPTH,
-    Choice,
     ListOf,
     Operation,
     Record,

@@ -12,7 +12,7 @@ import pytest
 
 import p2pledger
 from p2pledger.engine.server import safety_stop
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.cluster.institutions.market import market_in, ok
 from tests.deploy.control_plane import CHART, PROGRAMS, ControlPlane, helm
 from tests.deploy.kubelet import DOMAIN, Kubelet, has_namespaces

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import founding_defaults
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 
 SCRIPT = Path(__file__).parents[2] / "deploy/helm/files/prepare.py"
 DEFAULTS = json.loads(SCRIPT.with_name("founding-defaults.json").read_text())

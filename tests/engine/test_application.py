@@ -29,5 +29,5 @@ print(*[name for name in sys.modules if name.startswith("p2pledger.")])
 """
     loaded = output_of("-c", script).split()
     assert "p2pledger.engine.server.serve" in loaded
-    below = {"_compat", "_core", "_reference", "core", "primitives", "engine"}
+    below = {"_core", "_reference", "core", "primitives", "engine"}
     assert [name for name in loaded if name.split(".")[1] not in below or ".market" in name] == []

@@ -18,7 +18,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.credit import ChecksAnswer, CheckVerdict, LimitLine, Limits
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.market_world import BOND, CASH, SHARE, World, account, genesis
 from tests.market.small_market import copy_into, key
 from tests.market.trading import dvp, instruct

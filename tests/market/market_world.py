@@ -45,13 +45,14 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Transaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, Gate
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.small_market import altered, header, key
 
 ROLES = {

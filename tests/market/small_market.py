@@ -23,17 +23,18 @@ from p2pledger.engine.ledger.trade_records import stored_table
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.market.history.report import movements
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
 NAMES = ("csdc", "ccdc", "bank", "issuer", "alice", "bob", "carol", "dave")
 FUND_KEYS = ("fund-1", "fund-2", "fund-3")

@@ -10,6 +10,7 @@ import pytest
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, next_due_ms, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused
@@ -198,7 +199,7 @@ def test_two_branches_across_a_time_do_each_what_is_due_on_it(diary: Handlers) -
 
 
 def test_every_kind_has_a_handler() -> None:
-    assert set(agenda.HANDLERS) == set(DueKind)
+    assert set(HANDLERS) == set(DueKind)
 
 
 def test_the_rows_of_the_queue_count_for_the_securities_root_and_travel_in_snapshots() -> None:

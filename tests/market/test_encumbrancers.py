@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.catalogue import ENCUMBRANCERS, encumbrancer_of
+from p2pledger.market.catalogue import CATALOGUE, ENCUMBRANCERS, encumbrancer_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
-from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.features.escrow.invariants import check_encumbrances
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
@@ -62,6 +62,6 @@ def test_offers_are_told_from_escrows_and_units_that_nothing_keeps_are_found() -
     assert keeper is not None
     assert keeper.name == "offer"
     assert encumbrancer_of(world.books, FREE_SPOT) is None
-    assert check_escrows(world.version) == []
-    [finding] = check_escrows(altered(world.version, Table.OFFERS, placed.id, None))
+    assert check_encumbrances(CATALOGUE, world.version) == []
+    [finding] = check_encumbrances(CATALOGUE, altered(world.version, Table.OFFERS, placed.id, None))
     assert "nothing keeps them" in finding

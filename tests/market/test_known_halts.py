@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.market.features.contracts.execution import ContractStatus
+from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.primitives.chain.transactions import Lock, Release
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.views import Tasks

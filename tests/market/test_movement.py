@@ -12,12 +12,11 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Flow, Holding, Table
-from p2pledger.market import guards as gathered
+from p2pledger.market import move as gathered
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.holdings.buckets import (
     FACTS,
     FREE_SPOT,
-    Bucket,
     Encumbrance,
     Spot,
     amount_in,
@@ -32,6 +31,7 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 from tests.market.market_world import BOND, BOND_ACROSS, World, account, founded

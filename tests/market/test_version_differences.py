@@ -11,7 +11,7 @@ from typing import Annotated, ClassVar
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.client.api import events
+from p2pledger.client.api.features import events
 from p2pledger.engine.ledger import parameters_in_force
 from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.engine.node.mempool import check_transactions
@@ -34,11 +34,12 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.drafts import PostDraft
-from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.field_types import Account, Amount
 from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.properties import Role
 from tests.core.later_schemas import teach_the_reference
 from tests.engine.ledger.parameter_changes import change
 from tests.market.features.contracts.contracts import agreed, begun, loan, row_of, run

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import count
 
 from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, Lateness, OffsetChange, SetCalendar
+from p2pledger.primitives.market.calendars import HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.instructions import (
     AddLegs,
     Affirm,
@@ -19,6 +19,7 @@ from p2pledger.primitives.market.instructions import (
     Settle,
 )
 from p2pledger.primitives.market.offers import PlaceOffer
+from p2pledger.primitives.text.dates import NO_OFFSET
 from tests.market.market_world import BOND, CASH, DAY_MS, START_MS, World, account
 
 TODAY = START_MS // DAY_MS

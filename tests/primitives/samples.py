@@ -10,7 +10,6 @@ import msgpack
 
 from p2pledger import core
 from p2pledger.primitives.chain import messages
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
@@ -19,7 +18,6 @@ from p2pledger.primitives.chain.transactions import (
     Issue,
     Lock,
     Open,
-    Operation,
     Pay,
     Redeem,
     Release,
@@ -33,12 +31,14 @@ from p2pledger.primitives.chain.transactions import (
     Unstake,
 )
 from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 
 NETWORK = b"network8"
 KEYS = tuple(Keypair.from_seed(bytes([number + 1]) * 32) for number in range(7))

@@ -4,9 +4,9 @@ from dataclasses import dataclass
 
 from IPython.core.formatters import HTMLFormatter
 
-from p2pledger.client.api.ledger import Holdings
+from p2pledger.client.api.ledger_base import Holdings
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.queries import Viewed
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.queries import BlockAnswer
 from p2pledger.primitives.responses.views import (

@@ -9,10 +9,10 @@ from p2pledger.primitives.chain.transactions import OPERATIONS, decode_operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation import parser
-from p2pledger.primitives.notation.operations import Names, parse_operation
-from p2pledger.primitives.notation.parser import try_parse_operation
-from p2pledger.primitives.notation.values import parse_scalar
+from p2pledger.primitives.notation.parser import parse_operation, try_parse_operation
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema.fields import Amount
 from p2pledger.primitives.schema.forms import operation_name
 from tests.primitives.samples import ALICE, BOB, BOND, CASH
 from tests.primitives.written_fields import ODD_VALUES, mutate, written_fields
@@ -70,7 +70,7 @@ def test_shortcuts_agree_with_parse_scalar(whole_units):
     for field in {field for kind in OPERATIONS.values() for field, _ in forms.walk_fields(kind.form)}:
         if isinstance(field, forms.ListOf | forms.Record | forms.Row):
             continue
-        for asset in (BOND, CASH, b"") if isinstance(field, forms.Amount) else (b"",):
+        for asset in (BOND, CASH, b"") if isinstance(field, Amount) else (b"",):
             for plain in ODD_VALUES:
                 case = field, plain, names, asset
                 assert result_and_notes(parse_compiled, *case) == result_and_notes(parse_scalar, *case), case

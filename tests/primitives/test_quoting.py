@@ -8,9 +8,10 @@ from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_p
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.notation.operations import Names, parse_field, parse_operation
+from p2pledger.primitives.notation.parser import parse_field, parse_operation
 from p2pledger.primitives.notation.quoting import quote_name
-from p2pledger.primitives.schema.forms import Account, SigningPolicy
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.schema.fields import Account, SigningPolicy
 
 AWKWARD = [
     "Smith, Jones & Co",

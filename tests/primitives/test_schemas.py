@@ -12,9 +12,12 @@ from p2pledger._reference.messagepack import Reader
 from p2pledger._reference.values import MalformedBytes
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema import forms as f
 from p2pledger.primitives.schema.field_types import Account, Amount, Topic, Weight
+from p2pledger.primitives.schema.fields import Account as AccountField
+from p2pledger.primitives.schema.fields import Amount as AmountField
+from p2pledger.primitives.schema.fields import AssetName, Blob, Choice, Day, Digest, Number, SigningPolicy, Switch, Text
+from p2pledger.primitives.schema.fields import Weight as WeightField
 from p2pledger.primitives.schema.forms import (
     ASCENDING,
     OPTIONAL,
@@ -41,26 +44,26 @@ class Side(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    form: ClassVar[SchemaFields] = (f.Text("word", 0, 3), f.Number("count", 1, 5))
+    form: ClassVar[SchemaFields] = (Text("word", 0, 3), Number("count", 1, 5))
     word: str
     count: int
 
 
 EVERY_KIND: SchemaFields = (
-    f.Account("account"),
-    f.AssetName("asset", optional=True),
-    f.Blob("blob", 1, 3),
-    f.Number("number", 5, 300),
-    f.Day("day"),
-    f.Choice("side", Side),
-    f.Switch("on"),
-    f.Text("text", 1, 4),
-    f.SigningPolicy("policy"),
+    AccountField("account"),
+    AssetName("asset", optional=True),
+    Blob("blob", 1, 3),
+    Number("number", 5, 300),
+    Day("day"),
+    Choice("side", Side),
+    Switch("on"),
+    Text("text", 1, 4),
+    SigningPolicy("policy"),
     Record("part", Part),
-    ListOf("words", f.Text("word", 0, 3), 0, 4, ascending=True),
-    ListOf("numbers", f.Number("number"), 1, 20, ascending=True),
+    ListOf("words", Text("word", 0, 3), 0, 4, ascending=True),
+    ListOf("numbers", Number("number"), 1, 20, ascending=True),
     ListOf("parts", Record("part", Part), 0, 3, ascending=True),
-    ListOf("rows", f.Row("row", (f.Digest("digest", optional=True), ListOf("ons", f.Switch("on")))), 0, 2),
+    ListOf("rows", f.Row("row", (Digest("digest", optional=True), ListOf("ons", Switch("on")))), 0, 2),
 )
 
 
@@ -106,7 +109,7 @@ def test_every_kind_of_field_is_read_by_python_as_by_the_reference() -> None:
      ((1, 1), False), ((256, 255), False), ((2**32, 2**32 - 1), False)],
 )  # fmt: skip
 def test_numbers_ascend_by_value_whatever_their_width(numbers: tuple[int, ...], good: bool) -> None:
-    field = ListOf("numbers", f.Number("number"), 1, 20, ascending=True)
+    field = ListOf("numbers", Number("number"), 1, 20, ascending=True)
     reader = Reader(encode(numbers), 0, len(encode(numbers)))
     if good:
         reader.field(field.shape)
@@ -117,7 +120,7 @@ def test_numbers_ascend_by_value_whatever_their_width(numbers: tuple[int, ...], 
 
 
 def test_texts_ascend_by_their_bytes_not_by_their_length() -> None:
-    field = ListOf("words", f.Text("word", 0, 9), 0, 9, ascending=True)
+    field = ListOf("words", Text("word", 0, 9), 0, 9, ascending=True)
     for words, good in ((("", "B", "BA", "a", "é"), True), (("b", "aa"), False), (("aa", "a"), False)):
         fields = Fields((words,), what="words", count=1)
         if good:
@@ -131,7 +134,7 @@ def test_a_value_matches_its_array_encoding() -> None:
     part = Part("abc", 5)
     assert values_of(Part.form, part) == ("abc", 5)
     assert ListOf("parts", Record("part", Part)).encode((part, part)) == (("abc", 5), ("abc", 5))
-    assert f.Choice("side", Side).encode(Side.RIGHT) == 1
+    assert Choice("side", Side).encode(Side.RIGHT) == 1
 
 
 # A record is its annotated fields.
@@ -162,14 +165,14 @@ class Whole(Operation):
 
 def test_annotations_define_the_schema() -> None:
     assert Whole.form == (
-        f.Account("by"),
-        f.Account("absent", optional=True),
-        ListOf("topics", f.Text("topic", 1, 16), 1, 3, ascending=True),
+        AccountField("by"),
+        AccountField("absent", optional=True),
+        ListOf("topics", Text("topic", 1, 16), 1, 3, ascending=True),
         ListOf("parts", Record("inner", Inner), 0, 2**32 - 1),
-        f.Row("pair", (f.Number("item"), f.Choice("side", Side))),
+        f.Row("pair", (Number("item"), Choice("side", Side))),
         f.Maybe("maybe", Record("maybe", Inner)),
-        fields.Weight("weight"),
-        f.Amount("amount"),
+        WeightField("weight"),
+        AmountField("amount"),
     )
 
 
@@ -197,7 +200,7 @@ def test_an_operation_may_still_declare_an_explicit_schema() -> None:
     @dataclass(frozen=True)
     class Old(Operation):
         code: ClassVar[int] = 201
-        form: ClassVar[SchemaFields] = (f.Text("word", 1, 3), f.Choice("side", Side))
+        form: ClassVar[SchemaFields] = (Text("word", 1, 3), Choice("side", Side))
         word: str
         side: Side
 

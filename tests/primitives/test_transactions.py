@@ -14,6 +14,7 @@ from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 from tests.primitives import samples
 from tests.primitives.samples import ALICE, BOB, BOND, CASH, KEYS, NETWORK
 
@@ -110,7 +111,7 @@ def test_different_bodies_have_different_ids(first: Transaction, second: Transac
     assert (first == second) is (first.id == second.id) is (first.encode() == second.encode())
 
 
-def replaced(operation: tx.Operation, at: int, value: Value) -> bytes:
+def replaced(operation: Operation, at: int, value: Value) -> bytes:
     """A signed transaction in which field ``at`` of the operation's array has another value."""
     fields = [*operation.values()]
     fields[at] = value

@@ -1,7 +1,9 @@
 """Random fields of any operation as a program writes them, and faulty variants."""
 
-from p2pledger.primitives.notation.operations import Names, format_value
+from p2pledger.primitives.notation.operations import format_value
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema.fields import Account, Amount, AssetName, Blob
 from tests.core import form_values
 
 ODD_VALUES = [
@@ -51,15 +53,15 @@ def written_fields(kind, rng, parties, assets):
                 pass
             case forms.ListOf():
                 return [write(field.item) for _ in range(max(field.least, min(field.most, 2 - field.ascending)))]
-            case forms.Account():
+            case Account():
                 return rng.choice(parties)
-            case forms.AssetName():
+            case AssetName():
                 return rng.choice(assets)
-            case forms.Amount() if field.counted:
+            case Amount() if field.counted:
                 return rng.choice(["0", "25 units", "1,000 units", "150 units"])
-            case forms.Amount():
+            case Amount():
                 return rng.choice(["0", "25", "1,000", "150 units"])
-            case forms.Blob():
+            case Blob():
                 return rng.randbytes(max(field.least, 1)).hex()
         return format_value(field, form_values.value(field, rng), Names())
 

@@ -24,9 +24,7 @@ NEWEST_RULES_OF = {
 }
 """Release -> the rules version with which its networks begin."""
 RELEASED = tuple(NEWEST_RULES_OF)
-"""Commits whose users are promised that their programs and their data go on."""
-WITH_SURFACE = RELEASED[:6]
-"""The releases whose Python names and command options are recorded, in ``surface.json.xz``."""
+"""Commits whose users are promised that their stored data opens."""
 RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 """One folder for each release that ``tests.released.recorder`` has recorded."""
 COMPILER = os.environ.get("CC", "gcc")

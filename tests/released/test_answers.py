@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from tests.cli.commands import Command
+from tests.released.answers import answer_faults
 from tests.released.history import RELEASED, environment_of, program_of
 from tests.released.stored import facts_in, unpacked
-from tests.released.surface import answer_faults
 
 BOND, SHARE = "CND100000017@CSDC", "CNE100000007@CSDC"
 
@@ -132,3 +132,17 @@ def test_commands_answer_as_they_did(
         p2pledger("cluster", "down", *place)
     found += compare(RESTING)
     assert not found, "\n" + "\n".join(found)
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "fault"),
+    [
+        ({"height": 1}, {"tip": 1}, "answer.height is gone"),
+        ({"lines": [{"free": 1}]}, {"lines": [{"free": 2}]}, "answer.lines[0].free was 1 and is 2"),
+        ({"lines": [1]}, {"lines": []}, "answer.lines was [1] and is []"),
+        ({"ok": True}, {"ok": 1}, "answer.ok was True and is 1"),
+    ],
+)
+def test_a_breach_of_an_answer_is_seen(before: object, now: object, fault: str) -> None:
+    assert list(answer_faults(before, now)) == [fault]
+    assert not list(answer_faults(before, {**before, "more": 1} if isinstance(before, dict) else before))

@@ -15,8 +15,8 @@ from tests.released.history import environment_of, program_of
 
 PROGRAM = """
 import sys, trio, p2pledger
-from p2pledger.client.api.block_contents import fetch_transactions
-from p2pledger.client.api.transaction_lookup import outcomes_in_block
+from p2pledger.client.api.reading.block_contents import fetch_transactions
+from p2pledger.client.api.reading.transaction_lookup import outcomes_in_block
 
 async def main(port, genesis, seed, height):
     keys = [p2pledger.Keypair.from_seed(bytes.fromhex(seed))]

@@ -7,7 +7,7 @@ from p2pledger.client.access.consortium import load_genesis
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.lab.load.chain import wait_agreement
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from tests.polling import await_until
 from tests.released.history import NEWEST_RULES_OF, RELEASED
 from tests.released.stored import unpacked

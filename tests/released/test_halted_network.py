@@ -19,7 +19,7 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.rules import rules_standing
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cli.commands import Command
 from tests.polling import await_until

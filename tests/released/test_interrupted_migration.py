@@ -14,8 +14,8 @@ import pytest
 import trio
 
 from p2pledger.engine.directory.config import load_config
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.server.opening import open_node
 from p2pledger.market.application import MARKET
 from tests.released.history import RECORDED, RELEASED, REPOSITORY

@@ -3,6 +3,7 @@
 import json
 import zipfile
 from contextlib import closing
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -11,9 +12,9 @@ from p2pledger import sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.client.api.clocks import SigningClock
-from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.outbox import Outbox
+from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.client.api.sending.clocks import SigningClock
+from p2pledger.client.api.sending.outbox import Outbox
 from p2pledger.client.light.client import LightClient
 from p2pledger.cluster.key_rotation import rotate_key
 from p2pledger.cluster.proposal import Proposal
@@ -27,9 +28,9 @@ from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.keys import verify
 from p2pledger.services.iso20022.inbox import Inbox
 from p2pledger.services.web.tokens import read_token
+from tests.released.answers import answer_faults
 from tests.released.history import RECORDED, RELEASED
 from tests.released.stored import enter_samples
-from tests.released.surface import answer_faults
 
 BOND = "CND100000017@CSDC"
 OPENING_BONDS = 1_000_000
@@ -129,6 +130,7 @@ def test_key_files_sign(facts):
         KeyFile.load("encrypted.json", "another passphrase").keypair.sign(b"a message")
     signer = KeyFile.load("external.json").keypair
     assert (signer.public_key, signer.command[-1]) == (public_key, "plain.json")
+    assert find_spec(signer.command[2])  # The module that it runs.
 
 
 @pytest.mark.parametrize("release", RELEASED[4:])

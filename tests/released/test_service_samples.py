@@ -15,9 +15,9 @@ import trio
 from p2pledger import Cluster, sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.engine.directory.config import load_keypair
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.hosting.children import module_command
+from p2pledger.engine.server.integrity.scrubbing import Progress
 from p2pledger.engine.server.safety_stop import recorded_stop, require_not_ended
-from p2pledger.engine.server.scrubbing import Progress
 from p2pledger.engine.storage.batch_files import Location, list_batch_files
 from p2pledger.engine.storage.holds import holds_in
 from p2pledger.engine.storage.store import Store as NodeStore
@@ -40,10 +40,10 @@ from p2pledger.services.rscoin.mintette import Mintette
 from p2pledger.services.rscoin.protocol import decoded, note_of, split_notes, total_of
 from p2pledger.services.rscoin.purse import Purse
 from p2pledger.services.rscoin.wallet import receipt_of
+from tests.released.answers import answer_faults
 from tests.released.history import RECORDED, RELEASED
 from tests.released.recorder.entry_log import EntryLog
 from tests.released.stored import enter_samples
-from tests.released.surface import answer_faults
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 NODE = Path("market/nodes/CSDC")

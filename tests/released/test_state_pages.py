@@ -13,8 +13,8 @@ import trio
 from p2pledger import core
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.server.opening import open_node
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.application import MARKET

@@ -7,9 +7,9 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
+from tests.released.answers import answer_faults
 from tests.released.history import RECORDED, RELEASED
 from tests.released.stored import enter_samples
-from tests.released.surface import answer_faults
 
 CASH = "CNY@ICBC"
 

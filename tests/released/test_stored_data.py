@@ -13,9 +13,9 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.cli.commands import Command
 from tests.polling import wait_until
+from tests.released.answers import answer_faults
 from tests.released.history import NEWEST_RULES_OF, RELEASED
 from tests.released.stored import ENGINES, MARKETS, facts_in, rewind_clocks, unpacked
-from tests.released.surface import answer_faults
 
 EXPIRY_MS = 4_073_068_799_999
 """The expiry of the unmatched instruction that the earlier releases stored."""

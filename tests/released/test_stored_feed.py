@@ -6,18 +6,18 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.client.api.outbox import Outbox
+from p2pledger.client.api.sending.outbox import Outbox
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
-from p2pledger.engine.server.feed_files import FeedReader
+from p2pledger.engine.server.feed.feed_files import FeedReader
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history import feed_record
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from tests.market.index.contents import content
+from tests.released.answers import answer_faults
 from tests.released.history import RECORDED, RELEASED
 from tests.released.stored import enter_samples
-from tests.released.surface import answer_faults
 
 NODE = Path("fed/nodes/CCDC")
 SHARE = "CNE100000007@CSDC"

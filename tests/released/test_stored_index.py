@@ -10,7 +10,8 @@ from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history.packed import ROOTS, SUBTREES
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
-from p2pledger.market.index.store import INDEX_FILE, Index, IndexReader
+from p2pledger.market.index.reader import INDEX_FILE
+from p2pledger.market.index.store import Index, IndexReader
 from tests.market.index.contents import content
 from tests.released.stored import unpacked
 

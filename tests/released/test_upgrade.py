@@ -18,8 +18,8 @@ import pytest
 import trio
 
 from p2pledger.client.access.consortium import load_node_key, node_directory, validator_names
+from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.upgrade_risks import upgrade_risks
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.rules import lay_out
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, write_config
@@ -27,8 +27,9 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.lab.load.cluster_queries import open_world
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from tests.polling import await_until
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import (

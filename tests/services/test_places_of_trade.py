@@ -8,10 +8,10 @@ import trio
 
 from p2pledger import InvalidInput, connect
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.places import StatedPlace, read_place
+from p2pledger.client.api.preparing.places import StatedPlace, read_place
 from p2pledger.primitives.responses.matching import VenueName
+from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.services.iso20022.example import example
-from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.sync import Cluster
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.fix.gateway.market import BOND, CASH, Site, session

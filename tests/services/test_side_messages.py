@@ -9,9 +9,9 @@ import trio
 
 from p2pledger import connect
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.services.iso20022.example import example
 from p2pledger.services.iso20022.schemas import write
-from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.cli.conftest import p2pledger as p2pledger

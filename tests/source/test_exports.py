@@ -4,15 +4,12 @@ import ast
 import re
 import subprocess
 import sys
-from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 import p2pledger
-from scripts.generate.python_api import PUBLIC_MODULES, PYTHON_GROUPS
-from tests.released.history import WITH_SURFACE, load_description
-from tests.released.surface import added_exports, present_modules
+from scripts.generate.python_api import PUBLIC_MODULES
 
 PACKAGE = Path(p2pledger.__file__).parent
 # What takes time to import and must therefore wait until a name or a command needs it.
@@ -40,42 +37,21 @@ def test_every_public_name_can_be_had(name: str) -> None:
     assert getattr(p2pledger, name) is not None
 
 
-@pytest.fixture(scope="module")
-def released() -> dict[str, set[str]]:
-    """The names that any release exported, by the present path of their module."""
-    names: dict[str, set[str]] = {}
-    for commit in WITH_SURFACE:
-        for path, exported in load_description(commit, "surface")["modules"].items():
-            names.setdefault(import_module(path).__name__, set()).update(exported)
-    return names
+def test_only_public_modules_list_their_exports() -> None:
+    listing = {
+        ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts).removesuffix(".__init__")
+        for path in PACKAGE.rglob("*.py")
+        if re.search(r"^__all__\b", path.read_text(encoding="utf-8"), re.MULTILINE)
+    }
+    # The reference core lists the names that it supplies in place of the compiled one.
+    others = {"p2pledger", "p2pledger.aio", "p2pledger.sync", "p2pledger.core", "p2pledger._reference"}
+    assert listing == {*PUBLIC_MODULES, *others}
 
 
-def accidental_exports(released: dict[str, set[str]]) -> list[str]:
-    """The reference documents all names of ``PUBLIC_MODULES``, and those of the root also for ``sync`` and ``aio``."""
-    root = {name for _, names in PYTHON_GROUPS.values() for name in names.split()}
-    documented = {"p2pledger": root}
-    documented |= dict.fromkeys(("p2pledger.aio", "p2pledger.sync"), root | {"Replica", "replicate"})
-    return [
-        f"{path}.{name}"
-        for path in present_modules()
-        if path not in PUBLIC_MODULES
-        for name in getattr(import_module(path), "__all__", ())
-        if name not in released.get(path, ()) and name not in documented.get(path, ())
-    ]
-
-
-def test_every_exported_name_is_released_or_documented(released: dict[str, set[str]]) -> None:
-    assert accidental_exports(released) == [], "remove them from __all__, or see scripts/generate/python_api.py"
-
-
-@pytest.mark.parametrize("path", ["p2pledger", "p2pledger.primitives.hashing", "p2pledger.services.ocf.package"])
-def test_an_accidental_export_is_reported(path: str, released: dict[str, set[str]], monkeypatch) -> None:
-    monkeypatch.setattr(import_module(path), "__all__", ["Bazaar"], raising=False)
-    assert f"{path}.Bazaar" in accidental_exports(released)
-
-
-def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
-    assert set(added_exports()) <= set(PUBLIC_MODULES), "remove its __all__, or add it to PUBLIC_MODULES"
+def test_public_modules_are_attributes_of_the_package() -> None:
+    script = "import p2pledger; print(p2pledger.sync.connect.__name__, p2pledger.pfmi.__name__)"
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    assert done.stdout.split() == ["connect", "p2pledger.oversight.pfmi"]
 
 
 def test_the_three_lists_of_names_agree() -> None:
@@ -89,8 +65,8 @@ def test_the_three_lists_of_names_agree() -> None:
         if isinstance(node, ast.Import | ast.ImportFrom)
         for alias in node.names
     }
-    lazy = set(p2pledger.__all__) - {"__version__"}
-    assert typed == lazy
+    lazy = set(p2pledger.__all__) - {"__version__", "core"}
+    assert lazy <= typed <= {*lazy, *p2pledger._MODULES}
     assert set(p2pledger._HOMES) == lazy  # Names that are missing in it come to light one by one only.
     assert p2pledger.__all__ == sorted(p2pledger.__all__)
 

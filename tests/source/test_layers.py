@@ -18,8 +18,8 @@ from tests.source.modules import PACKAGE, REPOSITORY, imports, modules, parsed
 ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
 LAYERS = {
-    "": "_compat _reference < _core < core < primitives < engine < market < client < cluster < oversight"
-    " < services < lab < sync validation < aio application gossip pytest_plugin < replication < cli < __main__",
+    "": "_reference < _core < core < primitives < engine < market < client < cluster < oversight"
+    " < services < lab < sync validation < aio application gossip pytest_plugin < replication < cli < __main__ server",
     "engine": "forking interruption system < ledger consensus storage signers < application < node < network"
     " < directory rpc < gossip server",
     "market": "gas securities < rule < holdings contracts < conditions containment < move reading < feature"
@@ -91,8 +91,6 @@ def ranks(package: str) -> dict[str, int]:
 def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:
     """The imports of one file that violate the layers, one sentence each, with file and line."""
     place, own = path.relative_to(package.parent).as_posix(), name_of(path, package)
-    if own == "_compat.signatures":  # It adapts the market, and is loaded only when a program asks for an old name.
-        return []
     parts = {outer: part for outer in LAYERS if (part := part_of(own, outer))}
     if unknown := [part for outer, part in parts.items() if part not in ranks(outer)]:
         return [f"{place}:1: {unknown[0]!r} is in no layer; give it a place in tests/source/test_layers.py"]
@@ -110,7 +108,7 @@ def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:
             faults.append(f"{where}: {own} must not import {module}")
         for outer, part in parts.items() if root else ():
             other, rank = part_of(module, outer), ranks(outer)
-            if other not in ("", part, "_compat") and rank.get(other, len(rank)) >= rank[part]:
+            if other not in ("", part) and rank.get(other, len(rank)) >= rank[part]:
                 faults.append(f"{where}: {part} imports {module}, which is not below it")
     return list(dict.fromkeys(faults))
 

@@ -19,7 +19,7 @@ ALLOWED = {
         "_read_names": "implements names()",
         "fetch_all_names": "implements names()",
     },
-    "client/api/party_cache.py": {
+    "client/api/preparing/party_cache.py": {
         "fetch_accounts_by_name": "the download itself",
         "load_all": "the download itself",
         "look_up": "a node has refused the lookup",
@@ -35,8 +35,8 @@ ALLOWED = {
 }
 OWN_NAMES = (
     "client/access/on_demand_names.py",
-    "client/api/events.py",
-    "client/api/resolver.py",
+    "client/api/features/events.py",
+    "client/api/preparing/resolver.py",
     "services/fix/gateway/market.py",
     "services/importing/market.py",
     "services/iso20022/identifiers.py",

@@ -38,7 +38,7 @@ def serve(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.engine.server.runner import Runner
+    from p2pledger.engine.server.hosting.runner import Runner
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.keeper import service
 

@@ -52,8 +52,8 @@ def open_transaction(
 
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.prefixes import is_full_id
-    from p2pledger.client.api.references import find_unique_match
+    from p2pledger.client.api.preparing.prefixes import is_full_id
+    from p2pledger.client.api.preparing.references import find_unique_match
     from p2pledger.client.confidential.disclosing import write_opening
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.engine.storage.files import write_durably

@@ -14,8 +14,8 @@ from p2pledger.cli.unfinished import current_command
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.client import Outcome
     from p2pledger.client.api.ledger import Ledger
+    from p2pledger.client.api.outcomes import Outcome
 
 ConfidentialOption = Annotated[
     bool, typer.Option("--confidential", help="Settle in confidential notes, through the keeper.")

@@ -14,8 +14,8 @@ from p2pledger.primitives.chain.idempotency import NO_KEY
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.client import Outcome
-    from p2pledger.client.api.wallets import NoteBalance
+    from p2pledger.client.api.features.wallets import NoteBalance
+    from p2pledger.client.api.outcomes import Outcome
 
 _Owner = Annotated[str, typer.Argument(metavar="PARTY", help="The owner, whose key must be here.")]
 _Amount = Annotated[str, typer.Argument(help="The amount in units, with decimals if the asset has them.")]

@@ -5,8 +5,6 @@ from __future__ import annotations
 from p2pledger.cli.output import command, listing, say
 from p2pledger.cli.shared.views import PublicQuery, emit_statement, time_text
 
-__all__ = ["capacity"]
-
 
 @command
 def capacity(query: PublicQuery) -> None:

@@ -6,13 +6,11 @@ from collections.abc import Iterator, Sequence
 
 from p2pledger.cli.output import listing, table
 from p2pledger.cli.shared.views import time_text
-from p2pledger.client.api.proposals import change_text, option_names
+from p2pledger.client.api.preparing.proposals import change_text, option_names
 from p2pledger.primitives.market.governance import Option
-from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatement, ProposalStatus, VoterLine
 from p2pledger.primitives.text.display import escape_invisible
-
-__all__ = ["options_text", "proposal_text", "standing_text"]
 
 
 def standing_text(line: ProposalLine) -> str:

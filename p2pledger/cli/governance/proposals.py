@@ -21,15 +21,15 @@ if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.proposals import ProposalFile
-    from p2pledger.client.api.queries import Queries, Viewed
+    from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.client.api.preparing.proposals import ProposalFile
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
     from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Change members, validators and rules by vote.", no_args_is_help=True)
 
@@ -102,7 +102,7 @@ def vote(
     """
     from itertools import takewhile
 
-    from p2pledger.client.api.proposals import parse_ranking
+    from p2pledger.client.api.preparing.proposals import parse_ranking
     from p2pledger.primitives.market.governance import CastVote
 
     number = number_named(sending.directory, sending.node, "proposal", proposal)
@@ -179,7 +179,7 @@ def show(
     Example: p2pledger network proposal show 1 --wait
     """
     from p2pledger.cli.governance.proposal_text import proposal_text
-    from p2pledger.client.api.proposals import change_to_table
+    from p2pledger.client.api.preparing.proposals import change_to_table
 
     number = number_named(common.directory, common.node, "proposal", proposal)
 
@@ -264,7 +264,7 @@ async def _ended(client: Queries, number: int, timeout_s: float) -> Viewed[Propo
 
 
 def _written(file: Path | None, settings: Sequence[str], title: str) -> ProposalFile:
-    from p2pledger.client.api.proposals import ProposalFile
+    from p2pledger.client.api.preparing.proposals import ProposalFile
     from p2pledger.primitives.errors import InvalidInput
 
     if (file is None) != bool(settings) or not all("=" in setting for setting in settings):
@@ -280,7 +280,7 @@ def _written(file: Path | None, settings: Sequence[str], title: str) -> Proposal
 
 
 def _require_known_rules(options: Iterable[Option]) -> None:
-    from p2pledger.primitives.chain.activation import NEWEST_RULES
+    from p2pledger.primitives.chain.versions import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.changes import ActivateRules, decode_change
 
@@ -303,7 +303,7 @@ async def _confirm_risks(
     is_accepted: bool,
 ) -> None:
     """Check each option of a new proposal, or the option that a vote would carry."""
-    from p2pledger.client.api.upgrade_risks import upgrade_risks
+    from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
     from p2pledger.cluster.risks import change_risks
     from p2pledger.primitives.market.changes import decode_change
     from p2pledger.primitives.market.governance import CastVote, Propose
@@ -353,7 +353,7 @@ def _send(
     from p2pledger.cli.governance.proposal_text import standing_text
     from p2pledger.cli.shared.waiting import print_waits
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.ledger import find_payer_and_keys
+    from p2pledger.client.api.ledger_base import find_payer_and_keys
     from p2pledger.primitives.market.governance import Decree, Propose
     from p2pledger.primitives.names import account_of_key, genesis_account_id
     from p2pledger.primitives.schema.forms import operation_name

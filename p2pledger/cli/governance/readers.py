@@ -12,10 +12,9 @@ from p2pledger.cli.shared.views import PublicQuery, ReaderOption, emit_statement
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.primitives.responses.views import Readers
+    from p2pledger.primitives.responses.directory import Readers
     from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Show and change who may read the ledger.", no_args_is_help=True)
 

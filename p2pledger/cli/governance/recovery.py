@@ -20,11 +20,10 @@ from p2pledger.cli.trading.market import send_operation
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.keys import KeyLine, Recovery
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Replace lost or stolen keys.", no_args_is_help=True)
 
@@ -215,7 +214,7 @@ def _policy(keys: Sequence[str], needed: int | None) -> str:
 
 
 def _text(told: Recovery, names: Names) -> str:
-    from p2pledger.client.api.drafts import format_columns
+    from p2pledger.client.api.drafting.drafts import format_columns
 
     def keys(threshold: int, lines: Sequence[KeyLine]) -> str:
         return f"{threshold} of " + ", ".join(one.key.hex() + f":{one.weight}" * (one.weight > 1) for one in lines)

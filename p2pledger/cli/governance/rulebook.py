@@ -16,7 +16,6 @@ from p2pledger.cli.shared.views import AtOption, read_view, state_of
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.governance import Rulebook
 
-__all__ = ["rulebook"]
 
 _CELL_WIDTH: Final = 32
 _Sections: TypeAlias = dict[str, dict[str, dict[str, Any]]]

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from p2pledger.cluster.rules import RulesStanding
     from p2pledger.engine.server.rules_file import RulesProposal
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Show and upgrade the rules version.", no_args_is_help=True)
 
@@ -41,7 +40,7 @@ def show(common: Common) -> None:
 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.rules import rules_standing
-    from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
+    from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
 
     remote = RemoteNetwork(common.directory)
     standing = trio.run(rules_standing, remote, common.node)
@@ -99,7 +98,7 @@ def propose(
     from p2pledger.cluster.rules import rules_standing
     from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
     from p2pledger.engine.server.rules_file import RulesProposal
-    from p2pledger.primitives.chain.activation import NEWEST_RULES
+    from p2pledger.primitives.chain.versions import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
 
     remote = RemoteNetwork(common.directory)
@@ -174,7 +173,7 @@ def submit(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.upgrade_risks import upgrade_risks
+    from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
     from p2pledger.cluster.approving import require_network
     from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
     from p2pledger.engine.server.rules_file import RulesProposal

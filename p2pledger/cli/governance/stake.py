@@ -19,7 +19,6 @@ from p2pledger.cli.usage import native_money
 if TYPE_CHECKING:
     from p2pledger.primitives.chain.blocks import Header
 
-__all__ = ["app", "delegate", "delegates_app", "undelegate"]
 
 app = typer.Typer(help="Stake native money on block producers.", no_args_is_help=True)
 delegates_app = typer.Typer(help="Elect block producers (dpos).", no_args_is_help=True)

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table, wants_csv
@@ -23,10 +22,6 @@ if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.proposal import Proposal
 
-__all__ = ["app", "validator_sets"]  # noqa: F822 (moved)
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 app = typer.Typer(help="Show and change the validator set.", no_args_is_help=True)
 
@@ -108,7 +103,7 @@ def attendance(common: Common) -> None:
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.engine.server.attendance import Attendance
+    from p2pledger.engine.server.observability.attendance import Attendance
     from p2pledger.primitives.codec import Fields
 
     async def ask() -> tuple[str, Fields]:

@@ -53,7 +53,7 @@ def cast(
 @list_command
 def votes(asset: Annotated[str, typer.Argument(metavar="ASSET", help="A share class.")], query: Query) -> None:
     """List the holders' votes of a share class, the latest record date first."""
-    from p2pledger.client.api.ballots import fetch_votes
+    from p2pledger.client.api.features.ballots import fetch_votes
 
     answer, _ = query.read(lambda client, _: fetch_votes(client, asset), lists="votes")
     if query.as_json:
@@ -84,7 +84,7 @@ def _result_text(line: HoldersVote) -> str:
 @command
 def show(vote: _VoteArgument, query: Query) -> None:
     """Show the terms, the count and the result of a holders' vote."""
-    from p2pledger.client.api.ballots import resolve_vote, to_vote
+    from p2pledger.client.api.features.ballots import resolve_vote, to_vote
 
     answer, names = query.read(lambda client, _: resolve_vote(client, vote))
     if query.as_json:
@@ -135,7 +135,7 @@ def ballots(
 
     Customers of an omnibus account appear only to readers who may look through it.
     """
-    from p2pledger.client.api.ballots import fetch_ballots
+    from p2pledger.client.api.features.ballots import fetch_ballots
     from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = query.read(

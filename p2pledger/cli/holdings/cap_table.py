@@ -19,9 +19,9 @@ from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.cap_table import ViewSource
     from p2pledger.client.api.client import Client
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.cap_table import ViewSource
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.cap_table import CapTable, RecordLine
     from p2pledger.services.ocf.importer import Report
 
@@ -50,8 +50,8 @@ def _read(query: Query, company: str, ask: Callable[[ViewSource, bytes], Awaitab
     """Read the cap table at a date from the journal, which includes imported history; at other moments from an
     index.
     """
-    from p2pledger.client.api.client import RequestFailed
-    from p2pledger.client.api.index import parse_moment
+    from p2pledger.client.api.reading.index import parse_moment
+    from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.services.ocf.replay import replayed
 
     kind, day = parse_moment(query.at) if query.at else ("", 0)
@@ -101,7 +101,7 @@ def show(
     Examples: p2pledger captable show "Acme Holdings Limited"
               p2pledger captable show "Acme Holdings Limited" --at 2023-01-15 --csv
     """
-    from p2pledger.client.api.cap_table import cap_table_with_records
+    from p2pledger.client.api.reading.cap_table import cap_table_with_records
 
     (answer, records), names = _read(query, company, cap_table_with_records)
     if query.as_json:
@@ -200,7 +200,7 @@ def records(company: CompanyArgument, query: _Query) -> None:
     \b
     Example: p2pledger captable records "Acme Holdings Limited"
     """
-    from p2pledger.client.api.cap_table import fetch_records
+    from p2pledger.client.api.reading.cap_table import fetch_records
 
     answer, names = _read(query, company, fetch_records)
     if query.as_json:
@@ -215,7 +215,7 @@ def chain(company: CompanyArgument, label: LabelArgument, query: _Query) -> None
     \b
     Example: p2pledger captable chain "Acme Holdings Limited" OA-7
     """
-    from p2pledger.client.api.cap_table import fetch_certificate_chain
+    from p2pledger.client.api.reading.cap_table import fetch_certificate_chain
 
     answer, names = _read(query, company, lambda source, account: fetch_certificate_chain(source, account, label))
     if query.as_json:
@@ -244,7 +244,7 @@ def grants(company: CompanyArgument, query: _Query) -> None:
     \b
     Example: p2pledger captable grants "Acme Holdings Limited"
     """
-    from p2pledger.client.api.cap_table import fetch_grants
+    from p2pledger.client.api.reading.cap_table import fetch_grants
     from p2pledger.primitives.names import asset_text
 
     answer, names = _read(query, company, fetch_grants)
@@ -273,7 +273,7 @@ def vesting(company: CompanyArgument, label: LabelArgument, query: _Query) -> No
     \b
     Example: p2pledger captable vesting "Acme Holdings Limited" EC-1
     """
-    from p2pledger.client.api.cap_table import fetch_vesting
+    from p2pledger.client.api.reading.cap_table import fetch_vesting
 
     try:
         answer, _ = _read(query, company, lambda source, account: fetch_vesting(source, account, label))
@@ -306,7 +306,7 @@ def history(company: CompanyArgument, query: CurrentQuery) -> None:
     \b
     Example: p2pledger captable history "Acme Holdings Limited"
     """
-    from p2pledger.client.api.cap_table import fetch_journal
+    from p2pledger.client.api.reading.cap_table import fetch_journal
 
     lines, names = _with_client(query, company, fetch_journal)
     if query.as_json:

@@ -11,9 +11,9 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_statement, plain_of, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries
+    from p2pledger.client.api.reading.queries import Queries
     from p2pledger.client.replica.entries import Entry
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
 
 
 @list_command

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from p2pledger.oversight.data.sql import Result
     from p2pledger.oversight.data.tables import DataTable
 
-__all__ = ["cell_text", "export", "sql"]
 
 _PAGE: Final = 1_000
 """The number of rows after which the heading is repeated."""

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Final
 from p2pledger.cli.options import SecurityArgument
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, short_id
 from p2pledger.cli.shared.views import Query, plain_of, time_of, who_text
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries
+    from p2pledger.client.api.reading.queries import Queries
     from p2pledger.market.conditions.instruments import InstrumentRow
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.directory import DirectoryLine
     from p2pledger.primitives.responses.queries import AssetLine
-    from p2pledger.primitives.responses.views import DirectoryLine
 
 _PAGE: Final = 1_000
 

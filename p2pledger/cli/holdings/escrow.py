@@ -11,8 +11,9 @@ from p2pledger.cli.shared.views import Query, emit_statement, time_text
 from p2pledger.primitives.codec import U64_MAX
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.escrow import HashLock
 
 
@@ -22,7 +23,7 @@ def secret(
     query: Query,
 ) -> None:
     """Show the status of a hash-locked escrow, and its secret once it is claimed or fulfilled (rules version 5)."""
-    from p2pledger.client.api.references import resolve_identifier
+    from p2pledger.client.api.preparing.references import resolve_identifier
 
     async def ask(client: Queries, _: Names) -> Viewed[HashLock]:
         return await client.hash_lock(await resolve_identifier(client, "escrow", escrow))

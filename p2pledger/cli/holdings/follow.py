@@ -11,10 +11,8 @@ from p2pledger.cli.output import command, emit, print_csv
 from p2pledger.cli.shared.views import ReaderOption, WhoArgument
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.events import Event, Events
+    from p2pledger.client.api.features.events import Event, Events
     from p2pledger.primitives.responses.history import IndexStatus
-
-__all__ = ["follow", "index"]
 
 
 @command
@@ -78,7 +76,7 @@ async def _print_csv(events: Events) -> None:
     from dataclasses import fields
     from decimal import Decimal
 
-    from p2pledger.client.api.events import Changed, Moved
+    from p2pledger.client.api.features.events import Changed, Moved
 
     names = ["event", "time", *dict.fromkeys(each.name for kind in (Moved, Changed) for each in fields(kind))]
 
@@ -114,7 +112,7 @@ def index(common: Common) -> None:
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.index import IndexClient, open_index
+    from p2pledger.client.api.reading.index import IndexClient, open_index
 
     async def run() -> tuple[str, IndexStatus]:
         async with RemoteNetwork(common.directory).connect(node=common.node) as client:

@@ -12,8 +12,8 @@ from dataclasses import asdict
 import trio
 
 from p2pledger.cli.output import counted, emit, say
-from p2pledger.engine.server.monitoring import Metrics, Status, blocked_status, serving_status
-from p2pledger.engine.server.runner import STOP_SIGNALS, Runner
+from p2pledger.engine.server.hosting.runner import STOP_SIGNALS, Runner
+from p2pledger.engine.server.observability.monitoring import Metrics, Status, blocked_status, serving_status
 from p2pledger.oversight.data.follow import Reached, Waiting, Written
 
 

@@ -12,8 +12,6 @@ from p2pledger.cli.shared.views import PublicQuery, Query, WhoArgument, day_text
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import ActionLine, IncomeLine
 
-__all__ = ["actions", "income"]
-
 
 @list_command
 def actions(

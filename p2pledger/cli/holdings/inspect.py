@@ -25,11 +25,12 @@ from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, number_nam
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from p2pledger.client.api.block_contents import TransactionWithCode
-    from p2pledger.client.api.client import BlockAnswer, Client, HoldingsAnswer
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.reading.block_contents import TransactionWithCode
     from p2pledger.primitives.chain.blocks import Block
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.customers import CustomerHolding
+    from p2pledger.primitives.responses.queries import BlockAnswer, HoldingsAnswer
     from p2pledger.primitives.responses.views import SettledLine
     from p2pledger.primitives.schema.forms import Operation
 
@@ -60,10 +61,10 @@ def holdings(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, decimals_of
-    from p2pledger.client.api.client import RequestFailed
-    from p2pledger.client.api.customers import fetch_customer_holdings
-    from p2pledger.client.api.frozen import fetch_frozen
-    from p2pledger.client.api.labels import fetch_labels
+    from p2pledger.client.api.reading.customers import fetch_customer_holdings
+    from p2pledger.client.api.reading.frozen import fetch_frozen
+    from p2pledger.client.api.reading.labels import fetch_labels
+    from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.names import asset_text
 
     remote = RemoteNetwork(query.directory, hides_lookups=confidential)
@@ -167,8 +168,8 @@ def _print_holdings(
 
 async def _native_money(client: Client, account: bytes) -> dict[str, int]:
     """Return the certified balance and its height; nothing if there is none, or the reader may not see it."""
-    from p2pledger.client.api.client import RequestFailed
     from p2pledger.engine.ledger.tables import Native, Table
+    from p2pledger.engine.rpc.connection import RequestFailed
 
     try:
         row = await client.row(Table.NATIVE, account)
@@ -196,7 +197,7 @@ def show(
 
     from p2pledger.cli.shared.names import known_names
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.block_contents import (
+    from p2pledger.client.api.reading.block_contents import (
         fetch_block_fills,
         fetch_taken_offers,
         fetch_transactions,
@@ -289,7 +290,7 @@ def show(
 
 
 async def _has_books(client: Client) -> bool:
-    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.engine.rpc.connection import RequestFailed
 
     try:
         return bool((await client.books()).statement.lines)
@@ -383,7 +384,8 @@ def _other_row(
     operation: Operation, row: Callable[..., dict[str, str]], name: Callable[[bytes], str]
 ) -> dict[str, str]:
     """Return a market operation's table row from its schema: its first two accounts, first asset and its amount."""
-    from p2pledger.primitives.schema.forms import Account, Amount, AssetName, operation_name
+    from p2pledger.primitives.schema.fields import Account, Amount, AssetName
+    from p2pledger.primitives.schema.forms import operation_name
 
     def first(kind: type[Any], count: int) -> list[Any]:
         values = [getattr(operation, item.name) for item in operation.form if isinstance(item, kind)]

@@ -9,8 +9,6 @@ import typer
 from p2pledger.cli.output import Column, list_command, listing, print_list, say
 from p2pledger.cli.shared.views import PublicQuery, emit_statement
 
-__all__ = ["money_app"]
-
 money_app = typer.Typer(help="Authorise and attest money, and pay across banks.", no_args_is_help=True)
 
 

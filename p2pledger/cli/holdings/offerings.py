@@ -38,7 +38,7 @@ def offerings(
     query: Query,
 ) -> None:
     """List the offerings and campaigns, the latest close first."""
-    from p2pledger.client.api.offerings import fetch_offerings
+    from p2pledger.client.api.features.offerings import fetch_offerings
 
     answer, names = query.read(lambda client, _: fetch_offerings(client, security), lists="offerings")
     if query.as_json:
@@ -100,7 +100,7 @@ def _facts(line: OfferingLine, names: Names) -> dict[str, object]:
 @command
 def show(offering: OfferingArgument, query: Query) -> None:
     """Show the terms and the results of an offering."""
-    from p2pledger.client.api.offerings import resolve_offering
+    from p2pledger.client.api.features.offerings import resolve_offering
 
     answer, names = query.read(lambda client, _: resolve_offering(client, offering))
     if query.as_json:
@@ -114,7 +114,7 @@ def show(offering: OfferingArgument, query: Query) -> None:
 @command
 def campaign(campaign: CampaignArgument, query: Query) -> None:
     """Show a campaign's terms, money, milestones and votes."""
-    from p2pledger.client.api.offerings import resolve_campaign
+    from p2pledger.client.api.features.offerings import resolve_campaign
 
     answer, names = query.read(lambda client, _: resolve_campaign(client, campaign))
     if query.as_json:
@@ -165,7 +165,7 @@ def subscriptions(
     query: Query,
 ) -> None:
     """List the subscriptions to an offering with their results, or a party's in all running offerings and campaigns."""
-    from p2pledger.client.api.offerings import fetch_subscriptions
+    from p2pledger.client.api.features.offerings import fetch_subscriptions
 
     answer, names = query.read(lambda client, names: fetch_subscriptions(client, names, offering, party))
     if query.as_json:
@@ -204,7 +204,7 @@ def draw(offering: OfferingArgument, query: CurrentQuery) -> None:
 
     Winners are shown by the numbers of their subscriptions, so anybody may do this, in a closed network too.
     """
-    from p2pledger.client.api.offerings import recompute_lottery
+    from p2pledger.client.api.features.offerings import recompute_lottery
 
     found, _ = query.read(lambda client, _: recompute_lottery(client, offering))
     if query.as_json:

@@ -27,8 +27,6 @@ from p2pledger.primitives.errors import P2PLedgerError
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.queries import HoldersAnswer
 
-__all__ = ["holders", "investor", "look_through", "positions"]
-
 
 @list_command
 def positions(who: WhoArgument, query: Query) -> None:
@@ -87,8 +85,8 @@ def holders(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, decimals_of
-    from p2pledger.client.api.frozen import fetch_frozen
-    from p2pledger.client.api.labels import fetch_labels
+    from p2pledger.client.api.reading.frozen import fetch_frozen
+    from p2pledger.client.api.reading.labels import fetch_labels
     from p2pledger.primitives.names import asset_id
 
     named = asset_id(asset)

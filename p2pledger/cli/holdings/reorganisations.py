@@ -33,7 +33,7 @@ def show(
     \b
     Example: p2pledger asset action show 5c1f9e02
     """
-    from p2pledger.client.api.reorganisations import resolve_reorganisation
+    from p2pledger.client.api.features.reorganisations import resolve_reorganisation
     from p2pledger.primitives.responses.reorganisations import status_text
 
     answer, names = query.read(lambda client, _: resolve_reorganisation(client, action))
@@ -64,7 +64,7 @@ def outturns(who: WhoArgument, query: Query) -> None:
     \b
     Example: p2pledger asset action outturns broker-2
     """
-    from p2pledger.client.api.reorganisations import fetch_outturns
+    from p2pledger.client.api.features.reorganisations import fetch_outturns
 
     answer, names = query.read(lambda client, names: fetch_outturns(client, account_named_by(names, who)))
     if query.as_json:

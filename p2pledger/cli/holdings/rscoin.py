@@ -370,8 +370,8 @@ def mintette(
     import signal
 
     from p2pledger.client.access.remote import RemoteNetwork, issuer_of
-    from p2pledger.client.api.party_cache import fetch_names
-    from p2pledger.engine.server.runner import Runner
+    from p2pledger.client.api.preparing.party_cache import fetch_names
+    from p2pledger.engine.server.hosting.runner import Runner
     from p2pledger.primitives.market.rscoin import scheme_id
     from p2pledger.services.rscoin.committee import address_text
     from p2pledger.services.rscoin.party import KEY_PREFIX, asset_named, follow_bank_keys, key_named

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.marks import stale_field
-from p2pledger.cli.output import command, say, table
+from p2pledger.cli.options import CsvOption
+from p2pledger.cli.output import command, one_format, print_csv, say, table
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
 from p2pledger.cli.shared.views import CurrentQuery, WhoArgument, time_text
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.names import asset_text
@@ -22,10 +22,9 @@ from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.text.display import escape_invisible, to_json_value
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.account_statement import AccountStatement, Balance, Line
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.account_statement import AccountStatement, Balance, Line
+    from p2pledger.primitives.notation.values import Names
 
-__all__ = ["statement"]
 
 _PAGE: Final = 1_000
 """The number of lines after which the heading is repeated. Only so many are in memory at once."""
@@ -59,8 +58,8 @@ def statement(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, require_asset
-    from p2pledger.client.api.account_statement import account_statement
-    from p2pledger.client.api.labels import fetch_labels
+    from p2pledger.client.api.reading.account_statement import account_statement
+    from p2pledger.client.api.reading.labels import fetch_labels
     from p2pledger.primitives.names import asset_id
 
     output = one_format(query.as_json, as_csv)

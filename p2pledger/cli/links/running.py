@@ -147,7 +147,7 @@ def relay(
 
     import trio
 
-    from p2pledger.engine.server.runner import Runner
+    from p2pledger.engine.server.hosting.runner import Runner
     from p2pledger.services.relay.linked import connect_linked
     from p2pledger.services.relay.relayer import report_relayer
 

@@ -112,7 +112,7 @@ def earmark(
     """
     from contextlib import nullcontext
 
-    from p2pledger.client.api import upgrade_risks
+    from p2pledger.client.api.checks import upgrade_risks
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.relay.review import obstacles
     from p2pledger.services.relay.terms import load_terms
@@ -191,7 +191,7 @@ async def _ledgers_of(
     Without ``who``, return the ledgers on which any of these accounts has a local key, or else all of them.
     """
     from p2pledger.client.api.ledger_base import fetch_ledger_names
-    from p2pledger.client.api.references import names_with_accounts
+    from p2pledger.client.api.preparing.references import names_with_accounts
     from p2pledger.services.relay.review import own_accounts
     from p2pledger.services.relay.views import hash_of
 

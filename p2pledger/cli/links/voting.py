@@ -91,7 +91,7 @@ def propose(
     \b
     Example: p2pledger link propose cash.description --name cash --by CCDC -d securities
     """
-    from p2pledger.client.api.expiry import duration_ms
+    from p2pledger.client.api.preparing.expiry import duration_ms
 
     if caps and no_caps:
         raise InvalidInput("--cap and --no-caps exclude each other", hint="Leave one out", code="usage")

@@ -577,14 +577,14 @@ def bench_capacity(
               p2pledger bench capacity --network network.toml --objective 800 --json
               p2pledger bench capacity --engine pow --block-ms 5000 --sizes 100000,1000000
     """
-    from p2pledger.lab.bench.capacity import (
+    from p2pledger.lab.bench.capacity import measure_capacity
+    from p2pledger.lab.bench.capacity.settings import (
         DEFAULT_SIZES,
         FOUR_REGIONS,
         Settings,
         interval_parameters,
-        measure_capacity,
+        varied_parameters,
     )
-    from p2pledger.lab.bench.capacity.settings import varied_parameters
     from p2pledger.lab.bench.settlement_run import Plan
     from p2pledger.primitives.errors import InvalidInput
 
@@ -709,13 +709,14 @@ def bench_all(
     from dataclasses import replace
 
     from p2pledger.lab.bench import capacity, finality, gossip, storage
+    from p2pledger.lab.bench.capacity.settings import DEFAULT_SIZES, FOUR_REGIONS, Settings
     from p2pledger.lab.bench.gossip_run import SpreadPlan
     from p2pledger.lab.bench.settlement_run import Plan
 
     top, local = folder_of("all", out), read_plan(start, network, None)
     count = local.validators
     plan = Plan(seed=seed, validators=count, gateways=count, network=local.links, parameters=local.parameters)
-    distant = plan if network or start else replace(plan, network=capacity.FOUR_REGIONS)
+    distant = plan if network or start else replace(plan, network=FOUR_REGIONS)
     stored = storage.StoragePlan(seed=seed, validators=count, network=local.links, parameters=local.parameters)
     spread = SpreadPlan(seed=seed, network=local.links)
     rates = tuple(f"fixed:{rate}" for rate in (100, 500, 1_000, 2_000))
@@ -723,9 +724,7 @@ def bench_all(
         "gossip": partial(gossip.measure_gossip, gossip.Settings(gossip.DEFAULT_LOADS, runs, spread)),
         "finality": partial(finality.measure_finality, finality.Settings(rates, runs, plan)),
         "storage": partial(storage.measure_storage, storage.Settings(runs, stored)),
-        "capacity": partial(
-            capacity.measure_capacity, capacity.Settings(capacity.DEFAULT_SIZES, 1_500.0, True, distant)
-        ),
+        "capacity": partial(capacity.measure_capacity, Settings(DEFAULT_SIZES, 1_500.0, True, distant)),
     }
     correct = [tell(measure_into(top / name, measure), as_json=False) for name, measure in benchmarks.items()]
     if not all(correct):

@@ -16,8 +16,7 @@ import typer
 from p2pledger.cli.measurement.tables import rows_text, table_width
 from p2pledger.cli.output import command, counted, root_cause, say
 from p2pledger.cli.shared.fitting import wrap
-from p2pledger.engine.interruption import discard_stalled_output
-from p2pledger.lab.bench.interruption import interrupt_on_sigterm
+from p2pledger.engine.interruption import discard_stalled_output, interrupt_on_sigterm
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from p2pledger.lab.bench.network_plan import NetworkPlan
     from p2pledger.lab.bench.results import Results
 
-__all__ = ["NetworkOption", "OutOption", "Watched", "folder_of", "read_network", "show", "tell"]
 
 _TITLES = {
     "stages": "Where the time of a trade goes",

@@ -94,7 +94,7 @@ def size(
               p2pledger bench size --from p2pledger-cluster --rate 1000
     """
     from p2pledger.client.access.consortium import MAX_VALIDATORS
-    from p2pledger.engine.server.resources import processor_count
+    from p2pledger.engine.server.loop.resources import processor_count
     from p2pledger.lab.bench.size.run import size_network
 
     workload = workload_or_application(workload, application)

@@ -411,7 +411,7 @@ def _offset(ahead_ms: int) -> str:
 
 def _ending_of(node: NodeState) -> str:
     """Return why a node died while no process supervised it."""
-    from p2pledger.cluster.processes import last_error_in
+    from p2pledger.cluster.node import last_error_in
 
     return last_error_in(Path(node.log)) or "it ended with the process that ran the cluster"
 
@@ -427,7 +427,7 @@ def _warn(state: ClusterState, genesis: Genesis, seats: Validators, health: dict
     from p2pledger.client.access.development import weight_for_finality
     from p2pledger.cluster.node_health import NO_ANSWER
     from p2pledger.cluster.seats import external_validators
-    from p2pledger.engine.server.health import HEALTHY_STATES
+    from p2pledger.engine.rpc.health import HEALTHY_STATES
 
     if not state.supervisor.is_alive:
         return

@@ -12,8 +12,6 @@ from p2pledger.cli.options import JsonOption, ProfileEngineOption, ProfileOption
 from p2pledger.cli.output import command, say
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
-__all__ = ["demo"]
-
 if TYPE_CHECKING:
     from p2pledger.lab.demo.live import View
     from p2pledger.lab.demo.play import PlayReport
@@ -147,7 +145,7 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
 
     import trio
 
-    from p2pledger.engine.server.runner import receive_signals
+    from p2pledger.engine.server.hosting.runner import receive_signals
 
     reports: list[_T] = []
     heard: list[int] = []

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from p2pledger.client.access.founding import FoundingFile
     from p2pledger.client.access.network_file import NetworkFile
 
-__all__ = ["app", "write_new"]
 
 app = typer.Typer(help="Found a network together with other institutions.", no_args_is_help=True)
 
@@ -67,8 +66,8 @@ def draft(
     from p2pledger.client.access.founding import FoundingFile
     from p2pledger.cluster.applications import try_setup
     from p2pledger.engine.directory.applications import genesis_entry, read_application
-    from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.chain.genesis import founding_defaults
+    from p2pledger.primitives.chain.versions import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
 
     profile, engine = resolve_profile_and_engine(profile, engine)
@@ -185,7 +184,7 @@ def _signature(founding: FoundingFile, directory: Path) -> tuple[Path, bytes]:
 
 
 def _risks(founding: FoundingFile) -> list[str]:
-    from p2pledger.primitives.chain.activation import NEWEST_RULES
+    from p2pledger.primitives.chain.versions import NEWEST_RULES
 
     risks = founding.risk_warnings(time.time_ns() // 1_000_000)
     if founding.rules < NEWEST_RULES:

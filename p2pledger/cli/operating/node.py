@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from p2pledger.client.access.cards import InstitutionCard
     from p2pledger.client.access.institution import Institution
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Run the node of one institution.", no_args_is_help=True)
 
@@ -232,7 +231,7 @@ def run(
     from p2pledger.client.access.institution import Institution
     from p2pledger.engine.directory.applications import allow_applications, install_applications
     from p2pledger.engine.directory.config import load_config
-    from p2pledger.engine.server.foreground import run_in_foreground
+    from p2pledger.engine.server.hosting.foreground import run_in_foreground
     from p2pledger.engine.storage.tables import CHAIN_FILE
     from p2pledger.oversight.verification.stores import DAMAGE_HINT, audit_store
     from p2pledger.primitives.errors import NodeStopped
@@ -348,8 +347,9 @@ async def _wait_healthy(institution: Institution, wait_s: float) -> None:
 
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.institution import Institution
-    from p2pledger.client.api.client import CannotConnect, ConnectionLost, NodeRefused, RequestFailed
     from p2pledger.cluster.status import status_of
+    from p2pledger.engine.network.transport.opening import CannotConnect
+    from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed
     from p2pledger.primitives.errors import BadConfiguration
 
     load_genesis(institution.directory)  # Without a network there is nothing to wait for.
@@ -415,7 +415,7 @@ def backup(
     """
     from p2pledger.client.access.institution import Institution
     from p2pledger.cluster.backups import back_up
-    from p2pledger.engine.server.scrubbing import Progress
+    from p2pledger.engine.server.integrity.scrubbing import Progress
 
     institution = Institution.load(directory)
     height = back_up(institution, file)
@@ -540,10 +540,11 @@ def clear_stop(
     A node stops for safety when it sees a fork or a differing state root. Without --yes the command only prints the
     reason for the stop.
     """
-    from p2pledger.client.access.consortium import node_directory, suggest_name
+    from p2pledger.client.access.consortium import node_directory
     from p2pledger.client.access.institution import stored_nodes
     from p2pledger.engine.server import safety_stop
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.names import suggest_name
 
     names = list(stored_nodes(directory))
     if node and node not in names:
@@ -571,7 +572,7 @@ def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
 
     from p2pledger.client.access.institution import Institution
     from p2pledger.engine.directory.config import load_config
-    from p2pledger.engine.server import metrics
+    from p2pledger.engine.server.observability import metrics
     from p2pledger.engine.server.safety_stop import stop_in_force
 
     config = load_config(Institution.load(directory).node_folder)

@@ -11,8 +11,6 @@ from p2pledger.cli.operating.cluster import ask
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, list_command, print_rows, say, wants_csv
 
-__all__ = ["restore", "snapshot"]
-
 
 @list_command
 def snapshot(

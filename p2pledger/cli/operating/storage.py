@@ -11,8 +11,6 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
-__all__ = ["app"]
-
 app = typer.Typer(help="Show disk use, and prune old blocks.", no_args_is_help=True)
 
 _MIB = 1_048_576
@@ -63,7 +61,7 @@ def prune(
     Example: p2pledger node storage prune VENUE-A --keep 100000
     """
     from p2pledger.engine.server.disk_usage import usage_of
-    from p2pledger.engine.server.pruning import lagging_index_height, prune_directory
+    from p2pledger.engine.server.store.pruning import lagging_index_height, prune_directory
     from p2pledger.engine.storage.holds import lowest_hold
     from p2pledger.engine.storage.reserve import share_reserve, using_reserve
     from p2pledger.primitives.names import suggest_name

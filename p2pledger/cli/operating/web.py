@@ -18,8 +18,6 @@ from p2pledger.cli.options import (
 )
 from p2pledger.cli.output import command, emit, say
 
-__all__ = ["app"]
-
 _LEAVE_WITHIN_S = 5.0
 _LINK_HOURS = 8
 
@@ -88,7 +86,7 @@ def web(
     import trio
 
     from p2pledger.engine.directory.config import load_config
-    from p2pledger.engine.server.runner import Runner
+    from p2pledger.engine.server.hosting.runner import Runner
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.tls import server_tls
     from p2pledger.services.web.connections import Traffic

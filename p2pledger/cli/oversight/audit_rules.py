@@ -20,7 +20,6 @@ from p2pledger.primitives.errors import InvalidInput
 if TYPE_CHECKING:
     from p2pledger.oversight.data.exceptions import ExceptionsList, Finding
 
-__all__ = ["acknowledge", "check", "exceptions", "rules"]
 
 RulesArgument = Annotated[list[str] | None, typer.Argument(metavar="[RULE]...", help="Only these rules.")]
 FilesOption = Annotated[

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import typer
 
-__all__ = ["app"]
-
 app = typer.Typer(help="Run audit rules, and trace who did what.", no_args_is_help=True)
 
 

@@ -14,11 +14,11 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, plain_of, state_of, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.views import OrderLine, OrderRecord, OrderRecords
 
-__all__ = ["order_table", "orders_app"]
 
 orders_app = typer.Typer(help="Regulatory orders.", no_args_is_help=True)
 

@@ -11,10 +11,10 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import PublicQuery, emit_statement
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
 
-__all__ = ["permissions_app"]
 
 permissions_app = typer.Typer(help="Set and explain permissions.", no_args_is_help=True)
 
@@ -40,7 +40,7 @@ def permissions_explain(
     Example: p2pledger party permissions explain --who CSDC --what describe --asset CND100000017@CCDC
     """
     from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.notation.operations import operation_kind
+    from p2pledger.primitives.notation.values import operation_kind
     from p2pledger.primitives.text.amounts import parse_amount
 
     kind = operation_kind(what)

@@ -18,7 +18,6 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from p2pledger.oversight.reports.valued_exposure import ValuedReport
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Report trades, venues, fails and exposure.", no_args_is_help=True)
 

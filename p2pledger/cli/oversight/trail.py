@@ -10,18 +10,16 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, AcceptBlockOption, DirectoryOption, GenesisHashOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, say
-from p2pledger.cli.shared.report_options import (
+from p2pledger.cli.options import (
+    DEFAULT_DIRECTORY,
+    AcceptBlockOption,
     CsvOption,
-    FromOption,
-    Report,
-    Source,
-    ToOption,
-    one_format,
-    print_csv,
-    print_lines,
+    DirectoryOption,
+    GenesisHashOption,
+    JsonOption,
 )
+from p2pledger.cli.output import command, counted, emit, one_format, print_csv, say
+from p2pledger.cli.shared.report_options import FromOption, Report, Source, ToOption, print_lines
 from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.text.dates import time_text
@@ -32,7 +30,6 @@ if TYPE_CHECKING:
     from p2pledger.oversight.reports.trail.proof import ProvedTrail
     from p2pledger.oversight.reports.trail.steps import Authority, Step
 
-__all__ = ["trail", "verify"]
 
 _COLUMNS: Final = ("height", "time", "line", "what", "of", "field", "before", "after", "authority", "refusal")
 _DUE: Final = "the ledger did what was due, by its own rules"

@@ -13,11 +13,11 @@ from p2pledger.cli.shared.views import Query, emit_statement, reference_of
 from p2pledger.cli.trading.instructions import instruction_columns, instruction_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.views import ReasonLine, VenueReport
 
-__all__ = ["venue_app"]
 
 venue_app = typer.Typer(help="Authorise trading venues, and report their instructions.", no_args_is_help=True)
 

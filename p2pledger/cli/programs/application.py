@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.api.ledger import Ledger
-    from p2pledger.client.api.queries import Queries
+    from p2pledger.client.api.reading.queries import Queries
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.applications import EventPage
 
@@ -35,7 +35,7 @@ _Calling = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "o
 @command
 def show(query: CurrentQuery) -> None:
     """Show the application's versions with their hashes, and its methods."""
-    from p2pledger.client.api.application_results import signature_of
+    from p2pledger.client.api.code.application_results import signature_of
 
     answer, _ = query.read(lambda client, names: client.application())
     info = answer.statement
@@ -130,7 +130,7 @@ def events(
     query: CurrentQuery,
 ) -> None:
     """List the events that the application has emitted."""
-    from p2pledger.client.api.application_results import events_of
+    from p2pledger.client.api.code.application_results import events_of
     from p2pledger.primitives.applications.notation import fields_text, value_to_json
 
     async def read(client: Queries, names: Names) -> EventPage:
@@ -208,7 +208,7 @@ def upgrade(application: _Code, by: _By, sending: PlainSending) -> None:
     async def work(ledger: Ledger) -> int:
         import trio
 
-        from p2pledger.client.api.client import TimedOut
+        from p2pledger.engine.rpc.connection import TimedOut
 
         install_on_nodes(sending.directory, code)
         change, voters = UpgradeApplication(code.name, code.digest), Voters(ledger, by)
@@ -238,7 +238,7 @@ def _with_ledger(directory: Path, node: str, member: str, work: Callable[[Ledger
 
 
 async def _parse_arguments(ledger: Ledger, kind: str, method: str, words: list[str] | None) -> dict[str, Any]:
-    from p2pledger.client.api.application_results import find_method, signature_of
+    from p2pledger.client.api.code.application_results import find_method, signature_of
     from p2pledger.primitives.applications.notation import arguments_from_words
 
     line = find_method((await ledger.application()).methods, kind, method)

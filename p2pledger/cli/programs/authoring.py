@@ -15,7 +15,8 @@ from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.api.program_results import Verification
-    from p2pledger.client.api.queries import Queries, Viewed
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
     from p2pledger.primitives.notation.values import Names
 
 
@@ -71,8 +72,8 @@ def verify(
 
     It prints the constructor's arguments, and warns of a template with a known fault. Exit code 1 if anything differs.
     """
-    from p2pledger.client.api.program_calls import verify_source
-    from p2pledger.client.api.program_files import resolve_program
+    from p2pledger.client.api.code.program_calls import verify_source
+    from p2pledger.client.api.code.program_files import resolve_program
     from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
 

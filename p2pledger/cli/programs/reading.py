@@ -38,9 +38,10 @@ from p2pledger.primitives.market.programs import DEFAULT_GAS
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.program_files import OpenedProgram
+    from p2pledger.client.api.code.program_files import OpenedProgram
     from p2pledger.client.api.program_results import Program, Run, Simulation
-    from p2pledger.client.api.queries import Queries, Viewed
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
     from p2pledger.primitives.notation.values import Names
 
 _T = TypeVar("_T")
@@ -61,7 +62,7 @@ def _read(target: Target, who: str, ask: Callable[[Queries, Names], Awaitable[_T
 
 
 async def _opened(client: Queries, names: Names, program: str, who: str, time_ms: int = 0) -> OpenedProgram:
-    from p2pledger.client.api.program_files import open_program, resolve_program
+    from p2pledger.client.api.code.program_files import open_program, resolve_program
 
     caller = account_named_by(names, who) if who else b""
     return await open_program(client, names, await resolve_program(client, names, program), time_ms, caller)
@@ -74,7 +75,7 @@ def programs(
     query: Query,
 ) -> None:
     """List programs, the newest first."""
-    from p2pledger.client.api.program_files import fetch_programs
+    from p2pledger.client.api.code.program_files import fetch_programs
 
     answer, names = query.read(lambda client, names: fetch_programs(client, names, who))
     if query.as_json:
@@ -103,8 +104,8 @@ def show(
     """Show a program's terms, the results of its getters, and its functions."""
     from dataclasses import asdict, replace
 
-    from p2pledger.client.api.program_calls import describe_program
-    from p2pledger.client.api.program_files import expelled_deployer_warning
+    from p2pledger.client.api.code.program_calls import describe_program
+    from p2pledger.client.api.code.program_files import expelled_deployer_warning
     from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
 
@@ -148,7 +149,7 @@ def read(
     \b
     Example: p2pledger program read jar total
     """
-    from p2pledger.client.api import program_calls
+    from p2pledger.client.api.code import program_calls
     from p2pledger.client.programs.values import to_json_value, value_text
 
     async def ask(client: Queries, names: Names) -> Viewed[Any]:
@@ -165,7 +166,7 @@ def read(
 
 
 def _runs(program: str, caller: str, since: int, query: Query) -> list[Run]:
-    from p2pledger.client.api.program_history import fetch_runs
+    from p2pledger.client.api.code.program_history import fetch_runs
 
     async def ask(client: Queries, names: Names) -> list[Run]:
         opened = await _opened(client, names, program, query.reader)
@@ -238,8 +239,8 @@ def trace(
     Example: p2pledger program trace jar take_out 5 --as broker-2
     Example: p2pledger program trace jar --run 17.0
     """
-    from p2pledger.client.api.program_calls import prepare_call, simulate_with_details
-    from p2pledger.client.api.program_history import trace_past_run
+    from p2pledger.client.api.code.program_calls import prepare_call, simulate_with_details
+    from p2pledger.client.api.code.program_history import trace_past_run
 
     if bool(run) == bool(function) or (function and not who) or (run and allow):
         hint = "Give a function and its caller (--as), or only --run"

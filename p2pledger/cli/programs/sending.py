@@ -37,7 +37,7 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.program_calls import PreparedCall
+    from p2pledger.client.api.code.program_calls import PreparedCall
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.schema.forms import Operation
 
@@ -50,8 +50,8 @@ def _send(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.idempotency import request_digest
-    from p2pledger.client.api.program_calls import simulate_with_details
+    from p2pledger.client.api.code.program_calls import simulate_with_details
+    from p2pledger.client.api.sending.idempotency import request_digest
     from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES
 
     refuse_simulated_draft(sending.simulate, sending.draft)
@@ -98,10 +98,10 @@ async def _drafted(sending: Sending, client: Client, prepared: PreparedCall, pat
 async def _sent(
     sending: Sending, client: Client, prepared: PreparedCall, remote: RemoteNetwork, request: bytes
 ) -> Callable[[], None]:
-    from p2pledger.client.api.drafts import allowances_text
-    from p2pledger.client.api.ledger import find_payer_and_keys
+    from p2pledger.client.api.code.program_calls import forecast_run, outcome_of
+    from p2pledger.client.api.drafting.drafts import allowances_text
+    from p2pledger.client.api.ledger_base import find_payer_and_keys
     from p2pledger.client.api.outcomes import Outcome
-    from p2pledger.client.api.program_calls import forecast_run, outcome_of
 
     operation, names = prepared.operation, prepared.coder.names
     first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
@@ -158,7 +158,7 @@ def deploy(
     Example: p2pledger program deploy broker-1 escrow.vy seller=broker-2 arbiter=CCDC money=CNY@ICBC \\
                  amount=250 deadline=14d --allow '250 CNY@ICBC'
     """
-    from p2pledger.client.api.program_calls import deployment_salt, prepare_deployment
+    from p2pledger.client.api.code.program_calls import deployment_salt, prepare_deployment
     from p2pledger.client.programs.compiler import compile_file
 
     compiled = compile_file(file)
@@ -188,7 +188,7 @@ def call(
     \b
     Example: p2pledger program call broker-2 jar pay_in 12.50 --allow '12.50 CNY@ICBC'
     """
-    from p2pledger.client.api.program_calls import prepare_call
+    from p2pledger.client.api.code.program_calls import prepare_call
 
     async def prepare(client: Client, names: Names) -> PreparedCall:
         terms = program, function, values or (), allow or (), gas
@@ -200,7 +200,7 @@ def call(
 @command
 def wake(who: SignerArgument, program: ProgramArgument, sending: Sending) -> None:
     """Run a failed wake-up again now, with the most gas. Anybody may do that."""
-    from p2pledger.client.api.program_calls import prepare_call
+    from p2pledger.client.api.code.program_calls import prepare_call
 
     async def prepare(client: Client, names: Names) -> PreparedCall:
         return await prepare_call(client, names, now_ms(sending.directory), who, program, None, ())
@@ -221,7 +221,7 @@ def publish(
     from hashlib import sha256
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.program_files import resolve_program
+    from p2pledger.client.api.code.program_files import resolve_program
     from p2pledger.client.programs.compiler import compile_file
 
     compiled, reader = compile_file(file, is_deployed=True), RemoteNetwork(directory).member_if_local(who)

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.output import say
+from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.programs import MAX_GAS
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:

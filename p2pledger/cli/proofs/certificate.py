@@ -8,17 +8,12 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit
 
 if TYPE_CHECKING:
     from p2pledger.engine.ledger.finality import Finality, TrustedGenesis
 
-__all__ = ["certificate", "check_file", "checked", "export_finality", "read_proof"]  # noqa: F822 (moved)
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 Found = TypeVar("Found")
 
@@ -37,12 +32,13 @@ def certificate(
     Examples: p2pledger proof certificate --height 7 --out block-7.final
               p2pledger verify --certificate block-7.final
     """
-    from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
+    from p2pledger.client.access.consortium import load_genesis, node_directory
     from p2pledger.client.access.institution import stored_nodes
     from p2pledger.engine.ledger.finality import check_finality
     from p2pledger.engine.storage.files import write_output
     from p2pledger.oversight.verification.finality import finality_in
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.names import suggest_name
 
     genesis = load_genesis(directory)
     seats = stored_nodes(directory)

@@ -10,12 +10,11 @@ import typer
 from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table
 from p2pledger.cli.shared.views import PublicQuery, emit_statement, plain_of
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
     from p2pledger.oversight.verification.divergence import Divergence
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Inspect reorganisations, forks and equivocation.", no_args_is_help=True)
 
@@ -44,7 +43,7 @@ def show(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.client import ForkLine, HeadAnswer
+    from p2pledger.primitives.responses.queries import ForkLine, HeadAnswer
 
     remote = RemoteNetwork(directory)
 

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from p2pledger.primitives.chain.blocks import Header
     from p2pledger.primitives.chain.genesis import Genesis
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Check headers and holdings as a light client.", no_args_is_help=True)
 

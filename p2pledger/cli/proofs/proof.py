@@ -22,12 +22,11 @@ from p2pledger.cli.shared.views import LookOption, read_view
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries
+    from p2pledger.client.api.reading.queries import Queries
     from p2pledger.market.proofs.holding_proof import ProvedHolding
     from p2pledger.market.proofs.record_proof import ProvedRecord
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
 
-__all__ = ["app", "holding_values", "tell_holding"]
 
 app = typer.Typer(help="Prove holdings and retired records to counterparties.", no_args_is_help=True)
 
@@ -60,8 +59,8 @@ def holdings(
     from p2pledger.engine.storage.files import write_output
     from p2pledger.market.proofs.holding_proof import check_holding
     from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.notation.operations import parse_field
-    from p2pledger.primitives.schema.forms import Account
+    from p2pledger.primitives.notation.parser import parse_field
+    from p2pledger.primitives.schema.fields import Account
 
     remote, named = RemoteNetwork(common.directory), asset_id(asset)
     genesis = remote.consortium.genesis
@@ -101,12 +100,12 @@ def record(
     Examples: p2pledger proof record T-1 --out trade.proof
               p2pledger proof verify trade.proof
     """
-    from p2pledger.client.api.references import resolve_retired_record
-    from p2pledger.client.api.retired import fetch_record_proof
+    from p2pledger.client.api.preparing.references import resolve_retired_record
+    from p2pledger.client.api.reading.retired import fetch_record_proof
     from p2pledger.engine.storage.files import write_output
     from p2pledger.market.proofs.record_proof import check_record
-    from p2pledger.primitives.notation.operations import parse_field
-    from p2pledger.primitives.schema.forms import Account
+    from p2pledger.primitives.notation.parser import parse_field
+    from p2pledger.primitives.schema.fields import Account
 
     async def ask(client: Queries, names: Names) -> tuple[bytes, ProvedRecord]:
         maker = parse_field(Account("by"), by, names) if by else b""
@@ -137,7 +136,7 @@ def _tell_record(
     parties = {}
     if names:
         from p2pledger.client.access.on_demand_names import load_parties
-        from p2pledger.client.api.prefixes import is_full_id
+        from p2pledger.client.api.preparing.prefixes import is_full_id
 
         shown = [bytes.fromhex(each.value) for line in lines for each in line.fields if is_full_id(each.value)]
         parties = {account.hex(): name for name, account in load_parties(names, shown).items()}

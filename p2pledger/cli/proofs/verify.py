@@ -7,17 +7,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.cli.options import DEFAULT_DIRECTORY, AcceptBlockOption, ApplicationsOption, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
     from p2pledger.engine.ledger.finality import TrustedGenesis
-
-__all__ = ["doctor", "verify"]  # noqa: F822 (moved)
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 @command

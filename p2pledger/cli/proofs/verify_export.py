@@ -11,8 +11,6 @@ from p2pledger.oversight.verification.exports import audit_export
 if TYPE_CHECKING:
     from p2pledger.engine.ledger.finality import TrustedGenesis
 
-__all__ = ["check_export"]
-
 
 def check_export(out: Path, known: TrustedGenesis, *, as_json: bool) -> None:
     """Prints a verdict for each file. Exit code 1 unless all are proved."""

@@ -17,8 +17,8 @@ from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.approvals import ApprovalQueue, ApprovalRequest
     from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafting.approvals import ApprovalQueue, ApprovalRequest
     from p2pledger.primitives.schema.forms import Operation
 
 _T = TypeVar("_T")
@@ -33,7 +33,7 @@ def with_queue(
 ) -> _T:
     import trio
 
-    from p2pledger.client.api.approvals import ApprovalQueue
+    from p2pledger.client.api.drafting.approvals import ApprovalQueue
 
     current_command().watch()
 
@@ -92,7 +92,7 @@ async def find_repeated_request(
     client: Client, remote: RemoteNetwork, once: str, content: bytes, by: str
 ) -> ApprovalRequest | None:
     """Return the request that an account has already made for this call under the key ``once``, if any."""
-    from p2pledger.client.api.approvals import ApprovalQueue
+    from p2pledger.client.api.drafting.approvals import ApprovalQueue
 
     return await ApprovalQueue(client, (), await known_names(client, remote)).find_repeated(by, once, content)
 

@@ -13,7 +13,7 @@ from typing import Any
 import trio
 
 from p2pledger.cli.output import root_cause, say
-from p2pledger.engine.server.children import module_command, start_child
+from p2pledger.engine.server.hosting.children import module_command, start_child
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
 

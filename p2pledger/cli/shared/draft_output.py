@@ -12,11 +12,10 @@ from p2pledger.cli.output import emit, say
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["DraftOption", "operations_plain", "print_term_sheets", "tell_draft", "write_draft"]
 
 DraftOption = Annotated[
     Path | None, typer.Option("--draft", metavar="FILE", help="Send nothing: write a draft that others can sign.")
@@ -27,7 +26,7 @@ async def write_draft(
     client: Client, operations: Sequence[Operation], names: Names, path: Path, payer: bytes, max_fee: int | None
 ) -> Draft:
     """Write an unsigned draft of these operations. Without ``payer``, the first required signer pays."""
-    from p2pledger.client.api.ledger import build_draft
+    from p2pledger.client.api.ledger_base import build_draft
 
     draft = await build_draft(client, operations, names, payer=payer, max_fee=max_fee)
     draft.save(path)
@@ -36,8 +35,8 @@ async def write_draft(
 
 def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str] = ()) -> None:
     """Print a draft's contents and the next step, if possible for one of the ``local`` members."""
-    from p2pledger.client.api.drafts import posted_drafts_signed_by
-    from p2pledger.client.api.order_disclosure import restrictive_orders
+    from p2pledger.client.api.checks.order_disclosure import restrictive_orders
+    from p2pledger.client.api.drafting.drafts import posted_drafts_signed_by
 
     body = draft.transaction
     agreed = {identifier.hex(): operations for identifier, _, operations in posted_drafts_signed_by(draft)}

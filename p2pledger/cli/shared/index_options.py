@@ -22,17 +22,6 @@ if TYPE_CHECKING:
     from p2pledger.oversight.data.source import Source
     from p2pledger.primitives.responses.history import Moment
 
-__all__ = [
-    "AssetOption",
-    "FromOption",
-    "IndexOption",
-    "MemoryOption",
-    "PartyOption",
-    "SecondsOption",
-    "ToOption",
-    "emit_many",
-    "selected",
-]
 
 FromOption = Annotated[
     str, typer.Option("--from", metavar="HEIGHT|TIME", help="The first block: a height, a time, or the start of a day.")
@@ -123,7 +112,7 @@ def _asset(books: Books, text: str) -> bytes:
 
 
 def _last(past: Past, text: str, register: bytes, final: int) -> int:
-    from p2pledger.client.api.index import parse_moment
+    from p2pledger.client.api.reading.index import parse_moment
 
     kind, number = parse_moment(text)
     found = _moment(past, kind, number, register, final)
@@ -135,7 +124,7 @@ def _last(past: Past, text: str, register: bytes, final: int) -> int:
 
 
 def _first(past: Past, text: str, register: bytes, final: int) -> int:
-    from p2pledger.client.api.index import parse_moment
+    from p2pledger.client.api.reading.index import parse_moment
 
     kind, number = parse_moment(text)
     if kind == "height":

@@ -12,8 +12,6 @@ if TYPE_CHECKING:
     from p2pledger.lab.demo.venues.trading import Report
     from p2pledger.oversight.reports.liquidity import Figures
 
-__all__ = ["day_text", "venues_text"]
-
 
 def _comparison(ways: Mapping[str, Figures], currency: str, decimals: int, more: Iterable[Sequence[str]]) -> str:
     """Return a table with one column for each settlement model, T+2 last, and ``more`` rows at the end."""

@@ -38,7 +38,7 @@ def reader_key(directory: Path, past: Past, reader: str) -> bytes:
 
 def ends_earlier(past: Past, last: str) -> bool:
     """Return whether a period that ends at this height, time or day lies wholly in the index."""
-    from p2pledger.client.api.index import parse_moment
+    from p2pledger.client.api.reading.index import parse_moment
     from p2pledger.market.index.past import NotKept
     from p2pledger.primitives.errors import InvalidInput
 

@@ -12,12 +12,10 @@ from p2pledger.cli.output import say
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.primitives.keys import Keypair
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["account_named_by", "keys_named", "known_names", "members_of"]
 
 
 def members_of(remote: RemoteNetwork) -> Mapping[str, bytes]:
@@ -45,8 +43,8 @@ async def known_names(
 
 def account_named_by(names: Names, who: str) -> bytes:
     """Return the account that ``who`` identifies, as a party's name or in hexadecimal."""
-    from p2pledger.primitives.notation.operations import parse_field
-    from p2pledger.primitives.schema.forms import Account
+    from p2pledger.primitives.notation.parser import parse_field
+    from p2pledger.primitives.schema.fields import Account
 
     account: bytes = parse_field(Account("account"), who, names)
     return account

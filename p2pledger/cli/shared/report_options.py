@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from p2pledger.market.index.past import Past
     from p2pledger.market.reading.access import Reading
 
-__all__ = ["CsvOption", "FromOption", "Source", "ToOption", "one_format", "opened", "plain", "print_csv", "print_lines"]
 
 FromOption = Annotated[str, typer.Option("--from", metavar="HEIGHT|TIME", help="The first height, time or day.")]
 ToOption = Annotated[

@@ -33,7 +33,7 @@ def confirm(risks: Sequence[str], *, is_accepted: bool, override: str = "pass --
 
 def risk_scope(is_accepted: bool) -> AbstractContextManager[None]:
     """Return a context in which the library's own checks of risks follow ``--accept-risk``."""
-    from p2pledger.client.api.upgrade_risks import accept_risk
+    from p2pledger.client.api.checks.upgrade_risks import accept_risk
 
     return accept_risk() if is_accepted else nullcontext()
 

@@ -25,13 +25,15 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.client import Client, Outcome, SimulationAnswer
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.primitives.chain.transactions import Operation, Transaction
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.client.api.outcomes import Outcome
+    from p2pledger.primitives.chain.transactions import Transaction
     from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.responses.queries import SimulationAnswer
     from p2pledger.primitives.responses.views import ShortLine
+    from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["Ending", "MaxFeeOption", "SimulateOption", "TimeoutOption", "ended", "finish", "send"]
 
 SimulateOption = Annotated[
     bool, typer.Option("--simulate", help="Simulate the transaction; nothing is sent to the ledger.")
@@ -204,9 +206,9 @@ async def with_key(
 
     Raises InvalidInput under older rules, or if an approval request has the key.
     """
-    from p2pledger.client.api.idempotency import attach_key, require_enforced_keys
-    from p2pledger.client.api.key_routes import require_not_requested
-    from p2pledger.client.api.outbox import digest_of
+    from p2pledger.client.api.sending.idempotency import attach_key, require_enforced_keys
+    from p2pledger.client.api.sending.key_routes import require_not_requested
+    from p2pledger.client.api.sending.outbox import digest_of
 
     if not once:
         return transaction
@@ -224,7 +226,7 @@ async def with_key(
 
 async def find_repeated(client: Client, remote: RemoteNetwork, once: str, request: bytes, by: str) -> Ending | None:
     """Return the first outcome of a command that cannot be built any more. ``by`` names its fee payer, if known."""
-    from p2pledger.client.api.idempotency import find_first_of_call
+    from p2pledger.client.api.sending.idempotency import find_first_of_call
 
     if not once:
         return await _finish_interrupted(client)
@@ -236,7 +238,7 @@ async def find_repeated(client: Client, remote: RemoteNetwork, once: str, reques
 
 
 def _report_repeat(client: Client, first: Outcome) -> Ending:
-    from p2pledger.client.api.idempotency import describe_old_repeat
+    from p2pledger.client.api.sending.idempotency import describe_old_repeat
 
     if warning := describe_old_repeat("--once", first, client.signing_clock.now_ms()):
         say(f"warning: {warning}")
@@ -266,7 +268,7 @@ async def _finish_interrupted(
 
     ``new`` is the transaction that this run would send, and ``keypairs`` would sign it.
     """
-    from p2pledger.client.api.outbox import digest_of
+    from p2pledger.client.api.sending.outbox import digest_of
     from p2pledger.primitives.chain.transactions import SignedTransaction
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.text.dates import time_text
@@ -339,7 +341,7 @@ async def ended(
     """Send or simulate ``data``, a transaction that others have signed, and return its outcome as ``finish`` does."""
     import time
 
-    from p2pledger.client.api.idempotency import find_first_of_refused
+    from p2pledger.client.api.sending.idempotency import find_first_of_refused
     from p2pledger.engine.rpc.failover import read_with_retry
 
     begun = time.monotonic()
@@ -362,8 +364,8 @@ async def _describe(
     client: Client, transaction: Transaction, found: Outcome | SimulationAnswer, seconds: float = 0.0
 ) -> Ending:
     """Return an outcome with its explanations. Keep the command's record if the transaction may still settle."""
-    from p2pledger.client.api.labels import fetch_refusal_labels
     from p2pledger.client.api.outcomes import Outcome
+    from p2pledger.client.api.reading.labels import fetch_refusal_labels
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
     from p2pledger.primitives.schema.forms import operation_name
 
@@ -382,7 +384,7 @@ async def _describe(
 
 async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine, ...]:
     """Return the shortfalls of a refused transaction. A failed lookup must not keep its outcome from being reported."""
-    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.codec import encode
 
     try:
@@ -396,7 +398,7 @@ async def _held_at_brokers(client: Client, short: Sequence[ShortLine]) -> tuple[
     """Name the brokers that hold for a customer the asset that her own account lacks."""
     from contextlib import suppress
 
-    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.notation.quoting import party_label
     from p2pledger.primitives.responses.customers import CustomerHoldings
 

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.cli.options import Common, Only
 from p2pledger.cli.output import counted, emit, say, short_id, wants_csv
 from p2pledger.cli.shared.names import known_names
@@ -23,30 +22,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.history import Moment
     from p2pledger.primitives.responses.identifiers import IdentifierLine
 
-__all__ = [
-    "AtOption",
-    "LookOption",
-    "ReaderOption",
-    "WhoArgument",
-    "asked_at",
-    "day_text",
-    "emit_statement",
-    "plain_of",
-    "read_view",
-    "reference_of",
-    "state_of",
-    "time_of",
-    "time_text",
-    "who_text",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 _T = TypeVar("_T")
 
@@ -100,7 +81,7 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
     if not at:
         yield client
         return
-    from p2pledger.client.api.index import open_historical
+    from p2pledger.client.api.reading.index import open_historical
 
     async with open_historical(client, at, register=asset[12:]) as past:
         found = past.of
@@ -129,7 +110,7 @@ def _moment_of(asked: Queries) -> Moment | None:
 
     if isinstance(asked, Client):
         return None
-    from p2pledger.client.api.index import Earlier
+    from p2pledger.client.api.reading.index import Earlier
 
     return asked.of if isinstance(asked, Earlier) else None
 
@@ -152,8 +133,8 @@ def read_view(
 
     from p2pledger.client.access.on_demand_names import prefetch
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.labels import names_with_labels
-    from p2pledger.client.api.queries import Viewed
+    from p2pledger.client.api.reading.labels import names_with_labels
+    from p2pledger.client.api.views.base import Viewed
 
     remote = RemoteNetwork(directory)
 
@@ -181,7 +162,7 @@ def read_view(
 
 
 async def _say_retirement(asked: Queries, lists: str) -> None:
-    from p2pledger.client.api.retired import fetch_retention_status
+    from p2pledger.client.api.reading.retired import fetch_retention_status
 
     if (last := await fetch_retention_status(asked)).height:
         say(
@@ -197,7 +178,7 @@ def line_of(directory: Path, node: str, kind: str, text: str, reader: str = "") 
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.references import find_unique_match
+    from p2pledger.client.api.preparing.references import find_unique_match
 
     async def run() -> IdentifierLine:
         async with RemoteNetwork(directory).connect(reader, node) as client:
@@ -227,8 +208,9 @@ def number_named(directory: Path, node: str, kind: str, text: str | int, reader:
 
 
 def reference_of(field: str, text: str) -> bytes:
-    from p2pledger.primitives.notation.operations import Names, parse_field
-    from p2pledger.primitives.schema.forms import Reference
+    from p2pledger.primitives.notation.parser import parse_field
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.schema.fields import Reference
 
     identifier: bytes = parse_field(Reference(field), text, Names())
     return identifier

@@ -11,7 +11,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.primitives.chain.transactions import Operation
+    from p2pledger.primitives.schema.forms import Operation
 
 _MAX_OPERATIONS: Final = 64
 """The most operations of one transaction for which the ledger is queried."""
@@ -83,7 +83,7 @@ async def _instruction(client: Client, operation: Any) -> str:
     if len(found.legs) < found.legs_wanted and line.processing != "accepted":
         return f"the remaining legs of {about}"
     if line.matching == "unmatched":
-        from p2pledger.client.api.places import fetch_place_of_trade
+        from p2pledger.client.api.preparing.places import fetch_place_of_trade
 
         place = await fetch_place_of_trade(client, line.id)
         if place.status == "awaits_report":
@@ -94,7 +94,7 @@ async def _instruction(client: Client, operation: Any) -> str:
             step = "'instruction correct' takes --venue, --reference or --otc"
             return f"the place of trade of {about}, which equals a trade that you have not booked: {step}"
     if line.matching == "unmatched" and line.code != "CMIS":
-        from p2pledger.client.api.own_sides import fetch_side_status
+        from p2pledger.client.api.preparing.own_sides import fetch_side_status
         from p2pledger.market.features.settlement.rows import LINK_REFUSED, MATCH_REFUSED
 
         if line.rule.startswith(MATCH_REFUSED) or line.rule == LINK_REFUSED:

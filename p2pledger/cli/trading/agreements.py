@@ -26,19 +26,19 @@ from p2pledger.cli.trading.contract_files import (
 )
 from p2pledger.cli.trading.contract_texts import DocumentOption, WriteTextOption, with_text
 from p2pledger.cli.trading.market import send_operation
-from p2pledger.client.api.references import resolve_identifier
+from p2pledger.client.api.preparing.references import resolve_identifier
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from p2pledger.client.api.queries import Queries, Viewed
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
     from p2pledger.market.contracts.observed import Observed
     from p2pledger.market.contracts.running import Event
     from p2pledger.market.contracts.schedules import BusinessDays
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.views import ContractLine, Contracts
 
-__all__ = ["agree", "listed", "portfolio", "service", "status"]
 
 PublishersOption = Annotated[
     list[str] | None,
@@ -51,7 +51,7 @@ _MARGIN_AGE_DAYS: Final = 5
 
 def _default_age(sending: Sending, reader: str) -> int:
     """Return the default of ``--greatest-age``: 0 if the network's rules would apply it to fixings."""
-    from p2pledger.client.api.clocks import SigningClock
+    from p2pledger.client.api.sending.clocks import SigningClock
     from p2pledger.primitives.chain.versions import Gate
 
     async def fixings_wait(client: Queries, _: Names) -> bool:

@@ -16,12 +16,12 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text
-from p2pledger.client.api.references import resolve_identifier
+from p2pledger.client.api.preparing.references import resolve_identifier
 from p2pledger.primitives.chain.idempotency import NO_KEY
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.approvals import ApprovalQueue, ApprovalRequest
     from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafting.approvals import ApprovalQueue, ApprovalRequest
     from p2pledger.primitives.responses.approvals import ApprovalLine
     from p2pledger.primitives.schema.forms import Operation
 
@@ -44,8 +44,8 @@ def list_requests(
     \b
     Example: p2pledger account approval list broker-1
     """
-    from p2pledger.client.api.approvals import OPEN_STATUSES
-    from p2pledger.client.api.signer_context import fetch_key_names
+    from p2pledger.client.api.drafting.approvals import OPEN_STATUSES
+    from p2pledger.client.api.reading.signer_context import fetch_key_names
 
     async def run(queue: ApprovalQueue) -> tuple[Sequence[ApprovalLine], dict[bytes, dict[bytes, str]]]:
         found = (await queue.for_party(account_named_by(queue.names, who))).lines
@@ -76,7 +76,7 @@ def show(identifier: _Request, common: Common) -> None:
     \b
     Example: p2pledger account approval show ID
     """
-    from p2pledger.client.api.approval_text import StepDescriber
+    from p2pledger.client.api.drafting.approval_text import StepDescriber
 
     async def run(queue: ApprovalQueue) -> None:
         print_request(request := await _get(queue, identifier), common.as_json)
@@ -94,7 +94,7 @@ def approve(identifier: _Request, sending: PlainSending, accept_risk: AcceptRisk
     \b
     Example: p2pledger account approval approve ID
     """
-    from p2pledger.client.api.upgrade_risks import upgrade_risks
+    from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
 
     async def confirm_risks(client: Client, operations: Sequence[Operation]) -> None:
         confirm(await upgrade_risks(client, operations, warn), is_accepted=accept_risk)
@@ -151,8 +151,8 @@ def prepare(
     Example: p2pledger account approval prepare rent.draft fees.draft --note "month end" --deadline 8h
     """
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.approvals import idempotency_key, unsigned_operations
-    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.drafting.approvals import idempotency_key, unsigned_operations
+    from p2pledger.client.api.drafting.drafts import Draft
 
     drafts = [Draft.load(file) for file in files]
     once = idempotency_key(drafts, once)

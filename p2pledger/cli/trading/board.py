@@ -11,8 +11,8 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.board import Postings
 
 
@@ -27,7 +27,7 @@ def board(
     \b
     Example: p2pledger market board list CND100000017@CSDC
     """
-    from p2pledger.client.api.board import fetch_board
+    from p2pledger.client.api.features.board import fetch_board
 
     _show("board", *query.read(lambda client, _: fetch_board(client, security)), query.as_json)
 
@@ -39,7 +39,7 @@ def negotiations(who: WhoArgument, query: Query) -> None:
     \b
     Example: p2pledger market board negotiations broker-1
     """
-    from p2pledger.client.api.board import fetch_negotiations
+    from p2pledger.client.api.features.board import fetch_negotiations
 
     answer, names = query.read(lambda client, names: fetch_negotiations(client, account_named_by(names, who)))
     _show("negotiations", answer, names, query.as_json)

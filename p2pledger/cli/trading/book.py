@@ -15,8 +15,9 @@ from p2pledger.cli.shared.views import Query, emit_statement, time_text, who_tex
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.trading import BookDepth, BookLine, TradingOrderLine, TradingOrders
 
 BookArgument = Annotated[str, typer.Argument(metavar="BOOK", help="SYMBOL@VENUE, or a symbol that only one venue has.")]
@@ -47,7 +48,7 @@ def books(
     \b
     Example: p2pledger book list --venue VENUE-A
     """
-    from p2pledger.client.api.book_names import book_name, fetch_books
+    from p2pledger.client.api.preparing.book_names import book_name, fetch_books
     from p2pledger.primitives.names import asset_text
 
     answer, names = query.read(lambda client, names: fetch_books(client, names, venue, security, symbol))
@@ -82,7 +83,7 @@ def show(book: BookArgument, levels: _LevelsOption = 10, *, query: Query) -> Non
     """
     from itertools import zip_longest
 
-    from p2pledger.client.api.book_names import resolve_book
+    from p2pledger.client.api.preparing.book_names import resolve_book
     from p2pledger.primitives.responses.trading import LevelLine
 
     async def ask(client: Queries, names: Names) -> Viewed[BookDepth]:
@@ -114,7 +115,7 @@ def _print_facts(facts: Sequence[tuple[str, str]]) -> None:
 
 
 def _facts(found: BookDepth, names: Names) -> list[tuple[str, str]]:
-    from p2pledger.client.api.book_names import book_name
+    from p2pledger.client.api.preparing.book_names import book_name
     from p2pledger.primitives.names import asset_text
 
     line, ticker, auction = found.line, found.line.ticker, found.indicative
@@ -161,7 +162,7 @@ def orders(
     \b
     Example: p2pledger book orders broker-1
     """
-    from p2pledger.client.api.book_names import fetch_trading_orders
+    from p2pledger.client.api.preparing.book_names import fetch_trading_orders
 
     async def ask(client: Queries, names: Names) -> Viewed[TradingOrders]:
         return await fetch_trading_orders(client, names, who, book)
@@ -175,7 +176,7 @@ def orders(
 
 
 def _print_orders(lines: Sequence[TradingOrderLine], names: Names) -> None:
-    from p2pledger.client.api.book_names import book_name
+    from p2pledger.client.api.preparing.book_names import book_name
 
     print_list(
         lines,
@@ -215,7 +216,7 @@ def order(
     query: Query,
 ) -> None:
     """Show a trading order. One that ended before yesterday (UTC) needs an index."""
-    from p2pledger.client.api.book_names import book_name, resolve_trading_order
+    from p2pledger.client.api.preparing.book_names import book_name, resolve_trading_order
 
     async def ask(client: Queries, names: Names) -> Viewed[TradingOrderLine]:
         account = account_named_by(names, by) if by else b""
@@ -247,7 +248,7 @@ def order(
 @list_command
 def members(venue: Annotated[str, typer.Argument(metavar="VENUE", help="The venue.")], query: Query) -> None:
     """List the parties that a venue has admitted to its books for members."""
-    from p2pledger.client.api.paging import fetch_all_pages
+    from p2pledger.client.api.reading.paging import fetch_all_pages
 
     answer, names = query.read(
         lambda client, names: fetch_all_pages(partial(client.traders, account_named_by(names, venue)))

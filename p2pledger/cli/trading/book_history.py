@@ -16,10 +16,11 @@ from p2pledger.cli.trading.book import BookArgument
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from p2pledger.client.api.executions import Execution
-    from p2pledger.client.api.index import Earlier
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.features.executions import Execution
+    from p2pledger.client.api.reading.index import Earlier
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.executions import BookTrades
 
 
@@ -52,7 +53,7 @@ def executions(
 
     from p2pledger.cli.holdings.follow import plain_event
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.executions import Execution
+    from p2pledger.client.api.features.executions import Execution
     from p2pledger.client.api.ledger import Ledger
 
     form, remote = one_format(common.as_json, as_csv), RemoteNetwork(common.directory)
@@ -126,9 +127,9 @@ def trades(
     """
     from contextlib import nullcontext
 
-    from p2pledger.client.api.book_names import resolve_book
-    from p2pledger.client.api.index import Earlier
-    from p2pledger.client.api.retired import open_history
+    from p2pledger.client.api.preparing.book_names import resolve_book
+    from p2pledger.client.api.reading.index import Earlier
+    from p2pledger.client.api.reading.retired import open_history
 
     interval_s = _interval_s(bars, limit) if bars else None
 

@@ -82,7 +82,7 @@ def _order_command(side: str, reserve: str) -> Callable[..., None]:
             str, typer.Option("--account", metavar="WHO", help="As the venue: the account that has authorised you.")
         ] = "",
     ) -> _Fields:
-        from p2pledger.client.api.trading import order_terms
+        from p2pledger.client.api.features.trading import order_terms
 
         terms = order_terms(price, market, _time_in_force(ioc=ioc, fok=fok, gtc=gtc), expires_ms=expires)
         terms |= {"reference": reference, "self_trade": "cancel_resting" * cancel_resting, "account": account}
@@ -119,7 +119,7 @@ def replace(
 
     It keeps its priority if the price stays and the quantity does not grow.
     """
-    from p2pledger.client.api.trading import replacement_terms
+    from p2pledger.client.api.features.trading import replacement_terms
 
     time_in_force = _time_in_force(day=day, ioc=ioc, fok=fok, gtc=gtc)
     return replacement_terms(order, by, quantity, price, time_in_force, expires, reference)

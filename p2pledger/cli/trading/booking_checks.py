@@ -11,7 +11,7 @@ from p2pledger.cli.shared.risks import warn
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.primitives.responses.bookings import BookingWarning
     from p2pledger.primitives.schema.forms import Operation
 
@@ -24,14 +24,14 @@ async def warn_of_bookings(
     client: Client, operations: Sequence[Operation], signers: Iterable[bytes]
 ) -> list[BookingWarning]:
     """Print and return the warnings for the signers whose bookings this client may read."""
-    from p2pledger.client.api.booking_warnings import report_bookings
+    from p2pledger.client.api.checks.booking_warnings import report_bookings
 
     return await report_bookings(client, operations, signers, warn)
 
 
 async def check_file(client: Client, draft: Draft, *, allows_similar: bool) -> None:
     """Raise InvalidInput ``already_booked`` for an equal or similar booking; with ``allows_similar``, only warn."""
-    from p2pledger.client.api.booking_warnings import report_bookings, require_new_in_file
+    from p2pledger.client.api.checks.booking_warnings import report_bookings, require_new_in_file
 
     operations = draft.transaction.operations
     if allows_similar:

@@ -14,7 +14,7 @@ from p2pledger.cli.shared.views import LookOption, read_view
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from p2pledger.client.api.queries import Queries
+    from p2pledger.client.api.reading.queries import Queries
     from p2pledger.market.contracts.checks import Fault
     from p2pledger.market.contracts.reading import Filed
     from p2pledger.market.contracts.running import Event
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
     _Calendars = Callable[[], dict[str, BusinessDays] | None]
 
-__all__ = ["AssumeOption", "FileArgument", "app", "only_contract", "print_flows", "sheet_text", "values_of"]
 
 app = typer.Typer(help="Read, check, compare and project standard contracts.", no_args_is_help=True)
 

@@ -19,9 +19,9 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from p2pledger.client.api.queries import Queries
+    from p2pledger.client.api.reading.queries import Queries
     from p2pledger.oversight.contract_texts import TextCheck
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.schema.forms import Operation
 
 
@@ -145,8 +145,8 @@ def check(
 
 async def _read_draft(client: Queries, names: Names, draft: str) -> Sequence[Operation]:
     """Return the operations of a draft's file, a posted draft or a request for approval."""
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.prefixes import is_full_id, is_prefix
+    from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.client.api.preparing.prefixes import is_full_id, is_prefix
 
     if not (is_prefix(draft) or is_full_id(draft)):
         loaded = Draft.load(draft).check(client.genesis.network_id)
@@ -170,8 +170,8 @@ async def _read_draft(client: Queries, names: Names, draft: str) -> Sequence[Ope
 
 async def _read_posted(client: Queries, name: str) -> tuple[str, Sequence[Operation]]:
     """Return a posted draft's status in words, and its operations unless it has ended."""
-    from p2pledger.client.api.posted import verified_operations
-    from p2pledger.client.api.references import resolve_identifier
+    from p2pledger.client.api.drafting.posted import verified_operations
+    from p2pledger.client.api.preparing.references import resolve_identifier
 
     identifier = await resolve_identifier(client, "draft", name)
     line = (await client.posted_draft(identifier)).statement
@@ -180,9 +180,9 @@ async def _read_posted(client: Queries, name: str) -> tuple[str, Sequence[Operat
 
 async def _read_request(client: Queries, names: Names, name: str) -> tuple[str, Sequence[Operation]]:
     """Like ``_read_posted``, for a request for approval."""
-    from p2pledger.client.api.approvals import ApprovalQueue
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.references import resolve_identifier
+    from p2pledger.client.api.drafting.approvals import ApprovalQueue
+    from p2pledger.client.api.preparing.references import resolve_identifier
 
     if not isinstance(client, Client):
         raise InvalidInput("an index does not show requests for approval", code="unknown_approval")

@@ -11,14 +11,14 @@ import typer
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_statement, time_text, who_text
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.credit import ChecksAnswer, LimitLine, Limits
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Credit lines, limits and committed positions.", no_args_is_help=True)
 

@@ -19,10 +19,9 @@ from p2pledger.cli.trading.booking_checks import SeparateOption, check_file
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.primitives.notation.values import Names
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Collect several parties' signatures for a transaction.", no_args_is_help=True)
 
@@ -74,7 +73,7 @@ def sign(
     """
     from p2pledger.cli.shared.names import keys_named
     from p2pledger.client.access.keyfiles import KeyFile
-    from p2pledger.client.api.drafts import require_posted_contents
+    from p2pledger.client.api.drafting.drafts import require_posted_contents
     from p2pledger.primitives.errors import InvalidInput
 
     if for_approval:
@@ -116,7 +115,7 @@ def merge(
     \b
     Example: p2pledger draft merge trade.draft from-broker-2.draft
     """
-    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.drafting.drafts import Draft
 
     draft = _known(file, common.directory, common.node)
     for other in others:
@@ -138,11 +137,11 @@ def send(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.draft_stamps import require_single_route
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.hash_locks import confirm_claims
+    from p2pledger.client.api.checks.hash_locks import confirm_claims
+    from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
+    from p2pledger.client.api.drafting.draft_stamps import require_single_route
+    from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.client.api.outcomes import Outcome
-    from p2pledger.client.api.upgrade_risks import upgrade_risks
 
     remote = RemoteNetwork(sending.directory)
     draft = Draft.load(file, _names_of_members(sending.directory)).check(remote.consortium.genesis.network_id)
@@ -176,10 +175,10 @@ def _known(file: Path, directory: Path, node: str, *, allows_similar: bool = Tru
 
     from p2pledger.cli.shared.names import known_names
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.draft_stamps import require_usable
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.program_files import names_with_descriptions
-    from p2pledger.client.api.signer_context import fetch_key_names
+    from p2pledger.client.api.code.program_files import names_with_descriptions
+    from p2pledger.client.api.drafting.draft_stamps import require_usable
+    from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.client.api.reading.signer_context import fetch_key_names
     from p2pledger.primitives.errors import P2PLedgerError
 
     draft = Draft.load(file, _names_of_members(directory))
@@ -209,7 +208,7 @@ def _names_of_members(directory: Path) -> Names:
     """Return the members' names from the genesis, if the directory has one."""
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
 
     try:
         return Names({member.name: member.account for member in load_genesis(directory).members})

@@ -92,7 +92,7 @@ def serve(
 
     import trio
 
-    from p2pledger.engine.server.runner import Runner
+    from p2pledger.engine.server.hosting.runner import Runner
     from p2pledger.primitives.text.display import escape_invisible
     from p2pledger.services.fix.gateway import control, server
     from p2pledger.services.fix.gateway.config import Config
@@ -161,7 +161,7 @@ def echo(
     """
     from tempfile import TemporaryDirectory
 
-    from p2pledger.engine.server.runner import Runner
+    from p2pledger.engine.server.hosting.runner import Runner
     from p2pledger.services.fix.acceptor import Acceptor, listen
     from p2pledger.services.fix.echo import echo_sessions
     from p2pledger.services.fix.store import Store

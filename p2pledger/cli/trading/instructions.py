@@ -39,15 +39,16 @@ from p2pledger.cli.shared.views import (
     time_text,
     who_text,
 )
-from p2pledger.client.api.own_sides import fetch_side_status
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.places import fetch_place_of_trade, place_text
-from p2pledger.client.api.references import resolve_instruction
+from p2pledger.client.api.preparing.own_sides import fetch_side_status
+from p2pledger.client.api.preparing.places import fetch_place_of_trade, place_text
+from p2pledger.client.api.preparing.references import resolve_instruction
+from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.charges import InstructionCharges
     from p2pledger.primitives.responses.matching import InstructionTerms, SideStatus, TradeBreaks
     from p2pledger.primitives.responses.views import (
@@ -60,7 +61,6 @@ if TYPE_CHECKING:
         ShortLine,
     )
 
-__all__ = ["instruction_app", "instruction_table"]
 
 instruction_app = typer.Typer(help="Settlement instructions.", no_args_is_help=True)
 
@@ -264,7 +264,7 @@ def instruction_simulate(
     \b
     Example: p2pledger instruction simulate T-1 --by broker-1
     """
-    from p2pledger.client.api.labels import fetch_refusal_labels
+    from p2pledger.client.api.reading.labels import fetch_refusal_labels
     from p2pledger.primitives.reasons import Reason, refusing_rule_name
     from p2pledger.primitives.responses.labels import label_assets
 

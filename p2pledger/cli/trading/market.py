@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.approvals import request_approval
@@ -30,7 +29,7 @@ from p2pledger.cli.shared.names import account_named_by, known_names, read_polic
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.cli.trading.spellings import SWITCH, OperationCommand, option_name, option_names
-from p2pledger.client.api.references import INSTRUCTION_KIND, expand_references, record_kinds
+from p2pledger.client.api.preparing.references import INSTRUCTION_KIND, expand_references, record_kinds
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
@@ -38,16 +37,13 @@ if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.primitives.keys import Keypair
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.trading import TradingOrderLine
-    from p2pledger.primitives.schema.forms import Field, Operation
+    from p2pledger.primitives.schema.fields import Field
+    from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["app", "known_names", "send_operation"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 _FIELD: Final = "field_"
 """The prefix of the parameters for an operation's fields, so that they cannot clash with common options."""
@@ -113,12 +109,12 @@ class MarketCommands(TyperGroup):
     """All operations in one flat group, for scripts that embed ``app``. ``layout.py`` groups them by noun."""
 
     def list_commands(self, ctx: Any) -> list[str]:
-        from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+        from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 
         return [name.replace("_", "-") for name in OPERATIONS_BY_NAME]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+        from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 
         name = cmd_name.replace("-", "_")
         return operation_command(name) if name in OPERATIONS_BY_NAME else None
@@ -138,19 +134,16 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     A calendar may name its time zone, whose offsets from UTC are then looked up here. ``whole_units`` is passed to
     ``Names``; it is off for the former spellings of commands.
     """
-    from p2pledger.client.api.confirmed_terms import ANNOUNCING, PRICING
-    from p2pledger.client.api.hash_locks import FULFIL_ESCROW
+    from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, PRICING
+    from p2pledger.client.api.checks.hash_locks import FULFIL_ESCROW
     from p2pledger.client.api.market import EXTRA_FIELDS
-    from p2pledger.client.api.zones import OPERATION_WITH_ZONE
+    from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import note_on_omitted_terms, placeholder
-    from p2pledger.primitives.notation.operations import (
-        OPERATIONS_BY_NAME,
-        has_first_value,
-        is_optional_field,
-        merge_lists,
-    )
+    from p2pledger.primitives.notation.operations import has_first_value, is_optional_field, merge_lists
+    from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
     from p2pledger.primitives.schema.amendments import is_term, stated_fields
-    from p2pledger.primitives.schema.forms import ListOf, SigningPolicy, Switch
+    from p2pledger.primitives.schema.fields import SigningPolicy, Switch
+    from p2pledger.primitives.schema.forms import ListOf
 
     name, kind = operation.replace("_", "-"), OPERATIONS_BY_NAME[operation]
     form = stated_fields(kind)
@@ -289,9 +282,9 @@ def _on_parameters(kind: type[Operation]) -> list[inspect.Parameter]:
 
 
 def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> str:
-    from p2pledger.client.api.expiry import DEADLINE_FIELDS
+    from p2pledger.client.api.preparing.expiry import DEADLINE_FIELDS
     from p2pledger.primitives.notation.meanings import field_help
-    from p2pledger.primitives.schema.forms import Amount
+    from p2pledger.primitives.schema.fields import Amount
 
     form = ""
     if record := record_kinds(kind).get(field.name):
@@ -346,17 +339,23 @@ def send_operation(
     from p2pledger.cli.trading.book import progress_text
     from p2pledger.client.access.directory import ClusterState
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.amendments import build_amendment
-    from p2pledger.client.api.confirmed_terms import with_confirmed_terms
-    from p2pledger.client.api.expected_terms import with_expected_terms
-    from p2pledger.client.api.expiry import with_expiry
-    from p2pledger.client.api.hash_locks import confirm_claims, require_deliverable
-    from p2pledger.client.api.idempotency import content_digest, request_digest
+    from p2pledger.client.api.checks.confirmed_terms import with_confirmed_terms
+    from p2pledger.client.api.checks.hash_locks import confirm_claims, require_deliverable
+    from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
     from p2pledger.client.api.outcomes import created_record_id
-    from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
-    from p2pledger.client.api.upgrade_risks import upgrade_risks
-    from p2pledger.client.api.zones import with_offsets
-    from p2pledger.primitives.notation.operations import operation_kind, parse_operation
+    from p2pledger.client.api.preparing.amendments import build_amendment
+    from p2pledger.client.api.preparing.expected_terms import with_expected_terms
+    from p2pledger.client.api.preparing.expiry import with_expiry
+    from p2pledger.client.api.preparing.own_sides import (
+        SideDefaults,
+        names_booking,
+        parse_with_defaults,
+        warn_of_rivals,
+    )
+    from p2pledger.client.api.preparing.zones import with_offsets
+    from p2pledger.client.api.sending.idempotency import content_digest, request_digest
+    from p2pledger.primitives.notation.parser import parse_operation
+    from p2pledger.primitives.notation.values import operation_kind
 
     cluster = ClusterState.load(directory)
     now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
@@ -370,7 +369,7 @@ def send_operation(
     async def asked_for(client: Client) -> tuple[Operation, Names]:
         names = await known_names(client, remote, name, texts)
         if names_booking(name, texts):
-            from p2pledger.client.api.affirming import build_affirmation
+            from p2pledger.client.api.preparing.affirming import build_affirmation
 
             return await build_affirmation(client, names, texts), names
         given, names = await expand_references(client, names, name, texts)
@@ -452,7 +451,7 @@ async def _with_first_instruction(client: Client, operation: Operation, ending: 
     """Add the first instruction and its status to the refusal of a repeat."""
     from dataclasses import replace
 
-    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.market.instructions import Instruct
     from p2pledger.primitives.reasons import Reason
 
@@ -481,7 +480,7 @@ async def _break_after(client: Client, operation: Operation, ending: Ending) -> 
 
 async def _order_after(client: Client, operation: Operation, ending: Ending) -> TradingOrderLine | None:
     """Return the trading order that an operation has entered or cancelled."""
-    from p2pledger.client.api.trading import try_fetch_order
+    from p2pledger.client.api.features.trading import try_fetch_order
     from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 
     if not isinstance(operation, EnterTradingOrder | CancelTradingOrder) or ending.code or ending.is_simulated:
@@ -495,7 +494,7 @@ async def _signing(
     client: Client, remote: RemoteNetwork, operation: Operation, names: Names, sign: Sequence[str] | None
 ) -> tuple[bytes, list[Keypair]]:
     """Return the fee payer and the signing keys: the named ones, or else the local keys of all required signers."""
-    from p2pledger.client.api.ledger import find_payer_and_keys
+    from p2pledger.client.api.ledger_base import find_payer_and_keys
     from p2pledger.primitives.market.escrow import FulfilEscrow
 
     keys = remote.consortium.member_keys

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption, Target
-from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.options import DEFAULT_DIRECTORY, CsvOption, DirectoryOption, JsonOption, NodeOption, Target
+from p2pledger.cli.output import command, counted, emit, one_format, say
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.report_options import CsvOption, one_format, plain, print_lines
+from p2pledger.cli.shared.report_options import plain, print_lines
 from p2pledger.cli.shared.views import AtOption, WhoArgument, asked_at
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.dates import day_text
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from p2pledger.services.iso20022.entering import Processed
     from p2pledger.services.iso20022.inbox import Inbox, Message
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Receive and write ISO 20022 messages.", no_args_is_help=True)
 out_app = typer.Typer(help="Write advices, confirmations and statements.", no_args_is_help=True)

@@ -13,11 +13,11 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.netting import CycleLegs, CycleNets
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Run netting cycles: members, cover and defaults.", no_args_is_help=True)
 

@@ -11,14 +11,14 @@ import typer
 from p2pledger.cli.output import counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, day_text, emit_statement, plain_of, who_text
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.fails import FailRules, PenaltyDetails
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Set and list penalties for settlement fails.", no_args_is_help=True)
 
@@ -121,7 +121,7 @@ def rules(
     Example: p2pledger market penalties rules XETRA
     """
     from p2pledger.primitives.names import asset_text
-    from p2pledger.primitives.notation.operations import parse_field
+    from p2pledger.primitives.notation.parser import parse_field
     from p2pledger.primitives.schema.fields import Text
 
     async def ask(client: Queries, names: Names) -> Viewed[FailRules]:

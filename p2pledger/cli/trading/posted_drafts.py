@@ -20,17 +20,16 @@ from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_tex
 from p2pledger.cli.shared.waiting import print_waits, waits_for
 from p2pledger.cli.trading.booking_checks import warn_of_bookings
 from p2pledger.cli.unfinished import current_command
-from p2pledger.client.api.prefixes import is_prefix
-from p2pledger.client.api.references import resolve_identifier
+from p2pledger.client.api.preparing.prefixes import is_prefix
+from p2pledger.client.api.preparing.references import resolve_identifier
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.posted import PostedDraft, PostedDrafts
-    from p2pledger.primitives.chain.transactions import Operation
+    from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.client.api.drafting.posted import PostedDraft, PostedDrafts
+    from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["KeyOption", "decline", "identifier_in", "listed", "post", "show_posted", "sign_posted"]
 
 _T = TypeVar("_T")
 
@@ -65,8 +64,8 @@ def post(
     import time
 
     from p2pledger.client.access.directory import ClusterState
-    from p2pledger.client.api.approvals import idempotency_key, unsigned_operations
-    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.drafting.approvals import idempotency_key, unsigned_operations
+    from p2pledger.client.api.drafting.drafts import Draft
 
     draft, cluster = Draft.load(file), ClusterState.load(sending.directory)
 
@@ -137,7 +136,7 @@ def decline(
     \b
     Example: p2pledger draft decline ID broker-2 --reason "wrong price"
     """
-    from p2pledger.primitives.notation.operations import parse_operation
+    from p2pledger.primitives.notation.parser import parse_operation
 
     async def step(drafts: PostedDrafts) -> Sequence[Operation]:
         fields = {"draft": (await _draft_named(drafts, identifier)).hex(), "by": who, "reason": reason}
@@ -236,7 +235,7 @@ def _request(
 ) -> None:
     """Request the approval of one step for the account ``who``."""
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.posted import PostedDrafts
+    from p2pledger.client.api.drafting.posted import PostedDrafts
 
     if has_other_signers:
         raise InvalidInput("--for-approval cannot be used with --key or --unsigned", code="usage")
@@ -261,8 +260,8 @@ def _session(
 
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.posted import PostedDrafts
-    from p2pledger.client.api.upgrade_risks import upgrade_risks
+    from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
+    from p2pledger.client.api.drafting.posted import PostedDrafts
 
     remote = RemoteNetwork(directory)
     here = remote.consortium.member_keys

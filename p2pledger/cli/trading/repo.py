@@ -11,14 +11,14 @@ import typer
 from p2pledger.cli.output import command, counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, who_text
-from p2pledger.client.api.references import resolve_identifier
+from p2pledger.client.api.preparing.references import resolve_identifier
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.repos import AgreementLine, RepoLine, Repos
 
-__all__ = ["app"]
 
 app = typer.Typer(help="Show repos and pledges.", no_args_is_help=True)
 

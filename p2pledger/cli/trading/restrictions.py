@@ -13,8 +13,9 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.restrictions import SaleLine
 
 _NEXT_STEPS: Mapping[str, str] = {
@@ -32,7 +33,7 @@ def _print_facts(facts: Mapping[str, object]) -> None:
 @command
 def terms(asset: Annotated[str, typer.Argument(metavar="ASSET", help="The restricted share.")], query: Query) -> None:
     """Show the transfer restrictions of a share, and the version that an amendment replaces."""
-    from p2pledger.client.api.restrictions import to_restrictions
+    from p2pledger.client.api.features.restrictions import to_restrictions
     from p2pledger.primitives.names import asset_id
 
     answer, names = query.read(lambda client, _: client.restrictions(asset_id(asset)))
@@ -67,7 +68,7 @@ def terms(asset: Annotated[str, typer.Argument(metavar="ASSET", help="The restri
 @list_command
 def sales(who: WhoArgument, query: Query) -> None:
     """List the open sales and drag-alongs by a party, to it, or on which it may have a right."""
-    from p2pledger.client.api.restrictions import fetch_sales, to_sale
+    from p2pledger.client.api.features.restrictions import fetch_sales, to_sale
 
     answer, names = query.read(lambda client, names: fetch_sales(client, account_named_by(names, who)))
     if query.as_json:
@@ -96,7 +97,7 @@ def show(
     query: Query,
 ) -> None:
     """Show a sale or a drag-along: its terms, its status and its deadline."""
-    from p2pledger.client.api.restrictions import resolve_sale, to_sale
+    from p2pledger.client.api.features.restrictions import resolve_sale, to_sale
     from p2pledger.engine.rpc.connection import RequestFailed
 
     async def ask(client: Queries, _: Names) -> tuple[Viewed[SaleLine], str]:

@@ -14,7 +14,7 @@ from p2pledger.cli.shared.sending import Ending, Sending, find_repeated, report_
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.routes import Route
+    from p2pledger.client.api.features.routes import Route
 
 
 @command
@@ -41,8 +41,8 @@ def pay(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, require_asset
-    from p2pledger.client.api.approvals import ApprovalRequest
-    from p2pledger.client.api.routes import fetch_route, payment_digest
+    from p2pledger.client.api.drafting.approvals import ApprovalRequest
+    from p2pledger.client.api.features.routes import fetch_route, payment_digest
     from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.market.approvals import MAX_STEP_OPERATIONS
     from p2pledger.primitives.names import asset_id

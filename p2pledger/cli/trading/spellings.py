@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from typer.core import TyperCommand
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.schema.forms import Field
+    from p2pledger.primitives.schema.fields import Field
 
 SWITCH: Final = "[on|off]"
 """The placeholder of a switch. ``OperationCommand`` lets an option with this placeholder stand without a value."""
@@ -59,7 +59,7 @@ def option_name(name: str) -> str:
 
 
 def _plain_name(operation: str, field: Field) -> str:
-    from p2pledger.primitives.schema.forms import Day, TimeMs, TimeOfDay
+    from p2pledger.primitives.schema.fields import Day, TimeMs, TimeOfDay
 
     name = field.name
     if name == ACTORS.get(operation):

@@ -24,8 +24,6 @@ from p2pledger.cli.shared.views import (
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import BreakLine
 
-__all__ = ["break_table", "breaks", "tasks"]
-
 
 @list_command
 def tasks(who: WhoArgument, query: Query) -> None:

@@ -11,8 +11,8 @@ from p2pledger.cli.shared.views import CurrentQuery
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.primitives.notation.values import Names
 
 
 @command
@@ -32,7 +32,7 @@ def terms(
     Examples: p2pledger market terms set_calendar name=CSDC
               p2pledger market terms set_holder_rules asset=CND100000017@CSDC
     """
-    from p2pledger.client.api.drafts import field_rows, format_columns
+    from p2pledger.client.api.drafting.drafts import field_rows, format_columns
     from p2pledger.primitives.notation.operations import format_fields
     from p2pledger.primitives.schema.amendments import key_fields, term_fields
 
@@ -65,7 +65,7 @@ def terms(
 
 def _amendment_named(name: str) -> type[Any]:
     from p2pledger.primitives.market.changes import CHANGES, change_name
-    from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+    from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 
     kinds: dict[str, type[Any]] = {**OPERATIONS_BY_NAME, **{change_name(each): each for each in CHANGES.values()}}
     amendments = {known: kind for known, kind in kinds.items() if kind.amends}
@@ -84,7 +84,7 @@ async def _fetch_versions(
     """
     from contextlib import suppress
 
-    from p2pledger.client.api.references import expand_references
+    from p2pledger.client.api.preparing.references import expand_references
     from p2pledger.market.conditions.cross_ledger import LinkStatus
     from p2pledger.primitives.codec import Fields, decode, encode
     from p2pledger.primitives.errors import PeerFault

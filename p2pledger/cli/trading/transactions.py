@@ -18,7 +18,7 @@ from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.chain.transactions import Operation
+    from p2pledger.primitives.schema.forms import Operation
 
 app = typer.Typer(help="Send transactions.", no_args_is_help=True)
 _Paying = Annotated[
@@ -206,8 +206,8 @@ def find(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.idempotency import find_outcomes
     from p2pledger.client.api.outcomes import Outcome
+    from p2pledger.client.api.sending.idempotency import find_outcomes
 
     remote = RemoteNetwork(common.directory)
     account, reader = remote.consortium.account(who), remote.member_if_local(who)
@@ -251,9 +251,9 @@ def show(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.labels import fetch_refusal_labels
-    from p2pledger.client.api.references import find_unique_match
-    from p2pledger.client.api.transaction_lookup import outcomes_from_index
+    from p2pledger.client.api.preparing.references import find_unique_match
+    from p2pledger.client.api.reading.labels import fetch_refusal_labels
+    from p2pledger.client.api.reading.transaction_lookup import outcomes_from_index
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 

@@ -10,12 +10,13 @@ import typer
 from p2pledger.cli.output import counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.primitives.text.dates import day_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Queries, Viewed
-    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.values import PublishedValues
 
 

@@ -14,7 +14,6 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.contacts import Contact, host_and_port
 from p2pledger.engine.directory.signed_files import parse_hex
 from p2pledger.engine.network.transport.listening import is_wildcard
@@ -24,8 +23,6 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import register_code, suggest_name
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
-
-__all__ = ["read_toml", "require_known", "toml_lines"]
 
 INSTITUTION_KINDS: Final = ("validator", "regulator", "reader", "client")
 LOOPBACK_BY_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
@@ -181,6 +178,3 @@ def read_small_file(path: Path, what: str) -> bytes:
 def read_toml(path: Path, what: str) -> dict[str, Any]:
     text = decode_text(read_small_file(path, what), str(path), error=BadConfiguration)
     return parse_toml_file(text, str(path), f"the {what}", error=BadConfiguration)
-
-
-add_released_names(__name__)

@@ -14,15 +14,14 @@ from p2pledger.client.access.keyfiles import KeyFile, load_keys
 from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.access.remote import RemoteNetwork, open_wallet
 from p2pledger.client.access.rotated_keys import follow_rotations
-from p2pledger.client.api.client import Client, Endpoint
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["connect"]
 
 
 @asynccontextmanager

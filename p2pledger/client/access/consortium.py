@@ -17,34 +17,21 @@ from dataclasses import field
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.directory import is_institution
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
 from p2pledger.engine.directory.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
 from p2pledger.engine.storage.files import write_durably
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, genesis_account_id, match_known_name, suggest_account
-from p2pledger.primitives.names import suggest_name as suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
-
-__all__ = [
-    "BANK",
-    "DEPOSITORIES",
-    "Consortium",
-    "MemberPlan",
-    "load_genesis",
-    "load_node_key",
-    "node_directory",
-    "validator_names",
-]
 
 DEPOSITORIES: Final = ("CCDC", "CSDC")
 BANK: Final = "ICBC"
@@ -339,6 +326,3 @@ def load_genesis(directory: Path) -> Genesis:
             hint = f"Name a network's directory, or its {GENESIS_FILE}"
             raise BadConfiguration("this file is not a genesis", where=str(path), hint=hint) from None
         raise BadConfiguration("the genesis is damaged", where=str(path), why=str(fault)) from None
-
-
-add_released_names(__name__)

@@ -22,8 +22,6 @@ from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import parse_json
 
-__all__ = ["SOCKET_FILE", "read_line", "request", "running_state", "socket_path"]
-
 SOCKET_FILE: Final = "control.sock"
 _MAX_LINE_BYTES: Final = 65_536
 

@@ -22,7 +22,6 @@ from math import ceil
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
 from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
@@ -30,8 +29,6 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, genesis_account_id
-
-__all__ = ["block_ms", "development_parameters"]
 
 STAKED_ENGINES: Final = ("pos", "dpos")
 """The engines in which stake decides who produces blocks."""
@@ -193,6 +190,3 @@ def weight_for_finality(genesis: Genesis, validators: Validators | None = None) 
     ``validators`` are those in force, by default the founders.
     """
     return 1 if genesis.engine in ("pow", "pos") else (validators or genesis.validator_set).quorum
-
-
-add_released_names(__name__)

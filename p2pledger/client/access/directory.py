@@ -27,14 +27,11 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.text.saved_text import parse_json_file
-
-__all__ = ["CARD_FILE", "ClusterState", "NodeState", "ProcessIdentity", "is_cluster", "is_institution", "usage_of"]
 
 CARD_FILE: Final = "card.toml"
 CONFIG_COPY_FILE: Final = "config-copy.json"
@@ -245,6 +242,3 @@ def require_no_foreign_files(directory: Path) -> None:
             hint="Choose an empty or a new directory",
             code="foreign_directory",
         )
-
-
-add_released_names(__name__)

@@ -20,13 +20,11 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.access_settings import ACCESS_PARAMETERS
 from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_small_file, read_toml, toml_lines
 from p2pledger.client.access.development import STAKED_ENGINES, resolve_profile_and_engine
 from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals
 from p2pledger.primitives.applications.native_stack import require_foundable
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import (
     Genesis,
     GenesisApplication,
@@ -38,6 +36,7 @@ from p2pledger.primitives.chain.genesis import (
 )
 from p2pledger.primitives.chain.parameters import Parameters, reject_vote_only_parameters, unused_parameter_warnings
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.hashing import FOUNDING_TAG, tagged_hash
@@ -46,8 +45,6 @@ from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.saved_text import parse_json_file, parse_toml_file, require_text
 from p2pledger.primitives.text.toml_tables import TomlTable
-
-__all__ = ["Signature"]
 
 _SCHEMA: Final = "p2pledger.founding/1"
 _SIGNATURE_SCHEMA: Final = "p2pledger.founding.signature/1"
@@ -424,6 +421,3 @@ def verify_founder_signatures(founding: FoundingFile, signatures: Sequence[Signa
         what = f"signatures are missing from {len(missing)} of {len(keys)} founders: {', '.join(missing)}"
         raise P2PLedgerError(what, hint=hint, code="signature_missing")
     return by_key
-
-
-add_released_names(__name__)

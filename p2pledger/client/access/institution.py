@@ -19,13 +19,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.directory import CARD_FILE, CONFIG_COPY_FILE, UNFINISHED_FILE, is_cluster, is_institution
 from p2pledger.client.access.empty_directory import build_directory
-from p2pledger.client.access.empty_directory import populate_empty_directory as populate_empty_directory
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.engine.directory.config import (
@@ -58,7 +56,6 @@ from p2pledger.primitives.keys import Keypair
 if TYPE_CHECKING:
     from p2pledger.engine.signers.hardware import Pkcs11Token
 
-__all__ = ["NETWORK_JSON", "Institution", "stop_hint", "stored_nodes"]
 
 NETWORK_JSON: Final = "network.json"
 _DEFAULT_LISTEN_ADDRESS: Final = "127.0.0.1:7400"
@@ -345,6 +342,3 @@ def stop_hint(directory: Path) -> str:
     if is_institution(directory):
         return "Stop the node first"
     return f"Stop the nodes first: p2pledger cluster down --directory {directory}"
-
-
-add_released_names(__name__)

@@ -22,12 +22,13 @@ from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.client.access.node_selection import other_endpoints
 from p2pledger.client.access.trust_anchor import load_known_headers
-from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, RequestFailed
-from p2pledger.client.api.posted import verified_operations
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.drafting.posted import verified_operations
 from p2pledger.engine.directory.signed_files import parse_hex
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import NodeRefused, RequestFailed
 from p2pledger.engine.rpc.witnesses import Trust
 from p2pledger.engine.storage.files import make_output_folder, write_output
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -36,6 +37,7 @@ from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 

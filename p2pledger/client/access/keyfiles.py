@@ -23,8 +23,6 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 
-__all__ = ["KeyFile", "development_keypair", "key_path", "load_keys", "require_no_key"]
-
 _KEY_SCHEMA: Final = "p2pledger.key/1"
 _MAX_STEM_BYTES: Final = 200
 

@@ -12,7 +12,6 @@ from dataclasses import field
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.cards import read_small_file
 from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.directory.contacts import Contact
@@ -23,8 +22,6 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
-
-__all__ = ["NetworkFile"]
 
 _SCHEMA: Final = "p2pledger.network/1"
 _PUBLIC_MESH_DEGREE: Final = 8
@@ -106,6 +103,3 @@ class NetworkFile:
             if missing := self.founding.missing_signers(self.signatures):
                 raise ValueError(f"a valid signature is missing from {', '.join(missing)}")
         return self
-
-
-add_released_names(__name__)

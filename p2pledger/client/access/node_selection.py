@@ -14,14 +14,15 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.access.rotated_keys import spare_keys
-from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused, RequestFailed
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.directory.config import CONFIG_FILE, load_config, load_keypair
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import Endpoint, NodeRefused, RequestFailed
 from p2pledger.engine.rpc.health import Health, PeerHealth, PeerPerformance, StageLatency
 from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.engine.signers.stopping import stop_signers
@@ -29,8 +30,6 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.parsers import parse_json
-
-__all__ = ["health_of"]
 
 _DISCOVERY_TIMEOUT_S: Final = 3.0
 
@@ -191,6 +190,3 @@ def _connection_error(institution: Institution, failures: Sequence[P2PLedgerErro
     if not institution.card.has_node:
         hint = "Try again. If the validators have changed, run 'p2pledger node join' with a newer network file"
     return CannotConnect("no node answers", where=str(institution.directory), why=why, hint=hint)
-
-
-add_released_names(__name__)

@@ -12,10 +12,10 @@ from dataclasses import field, replace
 from typing import Final, TypeAlias
 
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.labels import identifiers_in
-from p2pledger.client.api.names import all_decimals
-from p2pledger.client.api.party_cache import PARTIES_PER_LOOKUP, PartyCache
-from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
+from p2pledger.client.api.preparing.names import all_decimals
+from p2pledger.client.api.preparing.party_cache import PARTIES_PER_LOOKUP, PartyCache
+from p2pledger.client.api.preparing.references import TYPED_ARGUMENTS, names_with_accounts
+from p2pledger.client.api.reading.labels import identifiers_in
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.notation.quoting import possible_names

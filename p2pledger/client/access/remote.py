@@ -13,24 +13,26 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import added_nodes
-from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggest_name
+from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory
 from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, describe_node_faults, is_institution
 from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
-from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
-from p2pledger.client.api.ledger import all_decimals, fetch_all_names
-from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
-from p2pledger.client.api.signing import policy_keys
-from p2pledger.client.api.wallets import Wallet
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.features.wallets import Wallet
+from p2pledger.client.api.ledger_base import fetch_all_names
+from p2pledger.client.api.preparing.names import all_decimals
+from p2pledger.client.api.preparing.references import TYPED_ARGUMENTS, names_with_accounts
+from p2pledger.client.api.sending.signing import policy_keys
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.directory.trusted_header import load_trusted_header
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.background import require_trio
+from p2pledger.engine.rpc.connection import Endpoint, NodeRefused
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name
+from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name, suggest_name
 from p2pledger.primitives.notation.values import Names
 
 if TYPE_CHECKING:
@@ -38,7 +40,6 @@ if TYPE_CHECKING:
     from p2pledger.engine.rpc.witnesses import Trust
     from p2pledger.primitives.chain.blocks import Header
 
-__all__ = ["TableReader", "decimals_of", "issuer_of", "load_consortium", "require_asset", "table_rows"]
 
 _T = TypeVar("_T")
 HOST = "127.0.0.1"
@@ -463,6 +464,3 @@ async def fetch_node_heights(
             if node.is_alive:
                 nursery.start_soon(fetch_height, node.name)
     return heights
-
-
-add_released_names(__name__)

@@ -1,8 +1,1 @@
 """The client library: sessions, queries, transactions and drafts."""
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

@@ -35,83 +35,19 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, TypeVar
 
-import p2pledger.client.api
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.deliveries import NotFinalInTime, ReliableSubmitter
-from p2pledger.client.api.outcomes import Outcome, Refused
-from p2pledger.client.api.outcomes import ProgressUpdate as ProgressUpdate
-from p2pledger.client.api.queries import Viewed
-from p2pledger.client.api.submissions import MAX_SUBMITTED, Settlements, Submission
-from p2pledger.client.api.submissions import ProgressStream as ProgressStream
-from p2pledger.engine.network.transport import CannotConnect
+import p2pledger.client.api.reading  # Evaluating an annotation then imports its module.
+from p2pledger.client.api.sending.deliveries import ReliableSubmitter
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
-from p2pledger.engine.rpc.connection import Endpoint as Endpoint
-from p2pledger.primitives.chain.messages import ProgressStatus
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.responses.queries import (
-    AssetLine,
-    AssetsAnswer,
-    BlockAnswer,
-    ForkLine,
-    HeadAnswer,
-    HolderLine,
-    HoldersAnswer,
-    HoldingLine,
-    HoldingsAnswer,
-    LookupAnswer,
-    LookupLine,
-    NodeStatus,
-    PartyAnswer,
-    ProofsAnswer,
-    RowAnswer,
-    RowsAnswer,
-    SimulationAnswer,
-    SupplyAnswer,
-    SupplyLine,
-)
 from p2pledger.primitives.schema.field_types import Reference
 
 if TYPE_CHECKING:  # The index and its responses are imported by the methods that need them.
-    import p2pledger.client.api.index
+    import p2pledger.client.api.reading.index
     import p2pledger.primitives.responses.executions
     import p2pledger.primitives.responses.views
 
-__all__ = [
-    "MAX_SUBMITTED",
-    "AssetLine",
-    "AssetsAnswer",
-    "BlockAnswer",
-    "CannotConnect",
-    "Client",
-    "ConnectionLost",
-    "ForkLine",
-    "HeadAnswer",
-    "HolderLine",
-    "HoldersAnswer",
-    "HoldingLine",
-    "HoldingsAnswer",
-    "LookupAnswer",
-    "LookupLine",
-    "NodeRefused",
-    "NodeStatus",
-    "NotFinalInTime",
-    "Outcome",
-    "PartyAnswer",
-    "ProgressStatus",
-    "ProofsAnswer",
-    "Refused",
-    "RequestFailed",
-    "RowAnswer",
-    "RowsAnswer",
-    "Settlements",
-    "SimulationAnswer",
-    "Submission",
-    "SupplyAnswer",
-    "SupplyLine",
-    "TimedOut",
-    "Viewed",
-]
 
 _T = TypeVar("_T")
 
@@ -119,13 +55,13 @@ _T = TypeVar("_T")
 class Client(ReliableSubmitter):
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
 
-    def at(self, at: str | int) -> AbstractAsyncContextManager[p2pledger.client.api.index.Earlier]:
+    def at(self, at: str | int) -> AbstractAsyncContextManager[p2pledger.client.api.reading.index.Earlier]:
         """Query an earlier state: ``async with client.at("2026-03-02") as past``.
 
         ``at`` is a height, a time (``2026-03-02T17:00+08:00``), or a date, which means its end. Raises RequestFailed
         ``no_index`` if no node has an index.
         """
-        from p2pledger.client.api.index import open_historical
+        from p2pledger.client.api.reading.index import open_historical
 
         return open_historical(self, at)
 
@@ -142,7 +78,7 @@ class Client(ReliableSubmitter):
             if error.code not in INDEX_FALLBACK_CODES:
                 raise
             refusal = error
-        from p2pledger.client.api.retired import fetch_retired_view
+        from p2pledger.client.api.reading.retired import fetch_retired_view
 
         return await fetch_retired_view(self, refusal, kind, name, arguments)
 
@@ -151,7 +87,7 @@ class Client(ReliableSubmitter):
         self, book: Reference, *, limit: int = 100, after: bytes = b""
     ) -> Viewed[p2pledger.primitives.responses.executions.BookTrades]:
         """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
-        from p2pledger.client.api.retired import open_history
+        from p2pledger.client.api.reading.retired import open_history
 
         async with open_history(self, await self.final_height(), is_report=True) as past:
             return await past.book_trades(book, limit=limit, after=after)
@@ -161,7 +97,7 @@ class Client(ReliableSubmitter):
         self, book: Reference, *, interval_s: int = 0, limit: int = 100
     ) -> Viewed[p2pledger.primitives.responses.executions.BookBars]:
         """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
-        from p2pledger.client.api.retired import open_history
+        from p2pledger.client.api.reading.retired import open_history
 
         async with open_history(self, await self.final_height(), is_report=True) as past:
             return await past.book_bars(book, interval_s=interval_s, limit=limit)
@@ -172,7 +108,7 @@ class Client(ReliableSubmitter):
 
         If some of them may have retired, an index answers. Without one, raises RequestFailed ``retired``.
         """
-        from p2pledger.client.api.retired import fetch_settled_movements
+        from p2pledger.client.api.reading.retired import fetch_settled_movements
 
         return await fetch_settled_movements(self, await super().settled(height, skip=skip), skip)
 
@@ -182,9 +118,6 @@ class Client(ReliableSubmitter):
 
         Raises RequestFailed ``unknown_record``, ``not_entitled``, ``no_index``, ``index_behind`` or ``wrong_engine``.
         """
-        from p2pledger.client.api.retired import fetch_record_proof
+        from p2pledger.client.api.reading.retired import fetch_record_proof
 
         return await fetch_record_proof(self, identifier)
-
-
-add_released_names(__name__)

@@ -13,21 +13,10 @@ The required keys sign automatically. If one is missing, InvalidInput ``no_key``
 returns a draft for its owner to sign. ``ledger.client`` is the low-level client, which takes bytes.
 """
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.generated.calls import FeatureCalls
-from p2pledger.client.api.ledger_base import FieldInput as FieldInput
 from p2pledger.client.api.ledger_base import (
-    Holdings,
     LedgerBase,
 )
-from p2pledger.client.api.ledger_base import build_draft as build_draft
-from p2pledger.client.api.ledger_base import fetch_all_names as fetch_all_names
-from p2pledger.client.api.ledger_base import find_payer_and_keys as find_payer_and_keys
-from p2pledger.client.api.ledger_base import no_signers_error as no_signers_error
-from p2pledger.client.api.names import all_decimals
-from p2pledger.client.api.party_cache import fetch_accounts_by_name as fetch_accounts_by_name
-
-__all__ = ["Holdings", "Ledger", "all_decimals"]
 
 
 class Ledger(FeatureCalls, LedgerBase):
@@ -37,6 +26,3 @@ class Ledger(FeatureCalls, LedgerBase):
     key is missing. ``ahead_ms`` returns how far a development cluster's clocks were advanced. ``open_wallet``
     enables confidential holdings; ``connect`` and ``Cluster.ledger`` supply it.
     """
-
-
-add_released_names(__name__)

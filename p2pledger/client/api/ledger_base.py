@@ -12,58 +12,66 @@ from functools import partial
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from p2pledger.client.api.amendments import build_amendment
-from p2pledger.client.api.client import Client, Outcome
-from p2pledger.client.api.confirmed_terms import with_confirmed_terms
-from p2pledger.client.api.customers import fetch_units_at_brokers
-from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
-from p2pledger.client.api.expected_terms import with_expected_terms
-from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
-from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, account_fields, is_eligible, named_signers
-from p2pledger.client.api.frozen import fetch_frozen
-from p2pledger.client.api.hash_locks import confirm_claims, require_deliverable
-from p2pledger.client.api.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
-from p2pledger.client.api.key_routes import require_not_requested
+from p2pledger.client.api.checks.confirmed_terms import with_confirmed_terms
+from p2pledger.client.api.checks.hash_locks import confirm_claims, require_deliverable
+from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.features.wallets import TradeTerms, Wallet, WalletFactory, settle_local_sides
 from p2pledger.client.api.market import Market
-from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
-from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
-from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
-from p2pledger.client.api.places import require_places_in_force
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.references import (
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.amendments import build_amendment
+from p2pledger.client.api.preparing.expected_terms import with_expected_terms
+from p2pledger.client.api.preparing.expiry import FIELDS_WITH_DURATIONS, with_expiry
+from p2pledger.client.api.preparing.fast_path import (
+    FastPath,
+    PlainCall,
+    PreparedCall,
+    account_fields,
+    is_eligible,
+    named_signers,
+)
+from p2pledger.client.api.preparing.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
+from p2pledger.client.api.preparing.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
+from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
+from p2pledger.client.api.preparing.places import require_places_in_force
+from p2pledger.client.api.preparing.references import (
     TYPED_ARGUMENTS,
     expand_references,
     lookup_plan,
     names_with_accounts,
     resolve_retired_record,
 )
-from p2pledger.client.api.resolver import Resolver
-from p2pledger.client.api.shared_reads import ReadAhead, ReadRequest
-from p2pledger.client.api.signing import keys_for
-from p2pledger.client.api.upgrade_risks import confirm_upgrades
-from p2pledger.client.api.wallets import TradeTerms, Wallet, WalletFactory, settle_local_sides
+from p2pledger.client.api.preparing.resolver import Resolver
+from p2pledger.client.api.reading.customers import fetch_units_at_brokers
+from p2pledger.client.api.reading.frozen import fetch_frozen
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.reading.shared_reads import ReadAhead, ReadRequest
+from p2pledger.client.api.sending.deliveries import FEE_QUERY, TransactionIntent
+from p2pledger.client.api.sending.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
+from p2pledger.client.api.sending.key_routes import require_not_requested
+from p2pledger.client.api.sending.outbox import digest_of
+from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.idempotency import NO_KEY
-from p2pledger.primitives.chain.transactions import Open, Operation
+from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.notation.operations import parse_operation
-from p2pledger.primitives.notation.parser import try_parse_operation
+from p2pledger.primitives.notation.parser import parse_operation, try_parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_of, number_text, parse_amount
 from p2pledger.primitives.text.display import html_table
 from p2pledger.primitives.text.typed_text import ignore_note
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.drafting.drafts import Draft
 
 _T = TypeVar("_T")
 _TRADE_OPERATION: Final = "trade"
@@ -392,7 +400,7 @@ class LedgerBase:
         if not FIELDS_WITH_DURATIONS.isdisjoint(plain):
             plain = with_expiry(plain, self._now_ms)
         if name in ("set_calendar", "set-calendar"):
-            from p2pledger.client.api.zones import with_offsets
+            from p2pledger.client.api.preparing.zones import with_offsets
 
             plain, _ = with_offsets(name, plain, self._now_ms)
         return plain
@@ -468,7 +476,7 @@ class LedgerBase:
 
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
         if names_booking(name, plain):
-            from p2pledger.client.api.affirming import build_affirmation
+            from p2pledger.client.api.preparing.affirming import build_affirmation
 
             return await build_affirmation(self.client, names, plain)
         plan, say, salt = lookup_plan(name), ignore_note, os.urandom(16)
@@ -483,7 +491,7 @@ class LedgerBase:
         if plan.name == "instruct":
             return await SideDefaults().apply(self.client, operation, plain)
         if isinstance(operation, Open):
-            from p2pledger.client.api.new_keys import require_valid_keys
+            from p2pledger.client.api.checks.new_keys import require_valid_keys
 
             require_valid_keys([operation])
         return operation
@@ -637,9 +645,9 @@ async def build_draft(
     client: Client, operations: Sequence[Operation], names: Names, *, payer: bytes = b"", max_fee: int | None = None
 ) -> Draft:
     """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee."""
-    from p2pledger.client.api.draft_stamps import with_stamp
-    from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.program_files import names_with_descriptions
+    from p2pledger.client.api.code.program_files import names_with_descriptions
+    from p2pledger.client.api.drafting.draft_stamps import with_stamp
+    from p2pledger.client.api.drafting.drafts import Draft
 
     accounts: tuple[bytes, ...] = (payer,) if payer else ()
     accounts += await _fetch_required_signers(client, operations, may_be_none=bool(payer))

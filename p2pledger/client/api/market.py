@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 else:
     Operations = Generic
 
-__all__ = ["Market"]
 
 _T = TypeVar("_T")
 IMPLIED_FIELDS: Final = {
@@ -59,7 +58,7 @@ class Market(Operations[_T]):
         self._execute = do
 
     def _build_method(self, name: str) -> Callable[..., _T]:
-        from p2pledger.client.api.zones import OPERATION_WITH_ZONE
+        from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE
 
         kind = OPERATIONS_BY_NAME.get(name)
         if kind is None:

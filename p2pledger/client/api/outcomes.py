@@ -6,9 +6,8 @@ from dataclasses import field
 from struct import Struct
 from typing import Final, Self
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.messages import Progress, ProgressStatus, Settled
-from p2pledger.primitives.chain.transactions import Open, Operation
+from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import opened_account_id
@@ -20,9 +19,8 @@ from p2pledger.primitives.reasons import (
     Reason,
     reason_message,
 )
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.display import html_table
-
-__all__ = ["Outcome", "Refused", "outcomes_of"]
 
 _RECEIPT: Final = Struct(">HH")
 """A reason code, and the index of the refused operation."""
@@ -135,6 +133,3 @@ def outcomes_of(message: Settled | Progress) -> tuple[Outcome, ...]:
             for at, (code, operation) in enumerate(_RECEIPT.iter_unpack(message.codes))
         ]
     )
-
-
-add_released_names(__name__)

@@ -1,8 +1,1 @@
 """Confidential settlement as its parties see it: keys, notes, proofs, wallets and openings."""
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

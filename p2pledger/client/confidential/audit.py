@@ -12,12 +12,13 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from p2pledger import core
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.reading.retired import INDEX_UNAVAILABLE_CODES, open_history
 from p2pledger.client.confidential.notes import commitment_of
 from p2pledger.client.confidential.past_blocks import PastBlocks
 from p2pledger.engine.ledger.tables import Asset, Holding, Table, holding_key
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.pools import Pool
 from p2pledger.market.features.confidential.rows import NoteRow
 from p2pledger.market.features.confidential.verification import commit

@@ -10,15 +10,10 @@ import trio
 
 from p2pledger.client.confidential.messages import MAX_RESPONSE_BYTES, Request, decode_response, encode_request
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import (
-    CLIENT,
-    CannotConnect,
-    Identity,
-    LocalIdentity,
-    Session,
-    connect,
-    open_session,
-)
+from p2pledger.engine.network.events import CLIENT, Identity
+from p2pledger.engine.network.handshake import LocalIdentity
+from p2pledger.engine.network.transport.opening import CannotConnect, connect, open_session
+from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import P2PLedgerError, SignerFailed

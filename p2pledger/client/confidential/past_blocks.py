@@ -12,16 +12,17 @@ from typing import Final
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.block_contents import fetch_transactions, fetch_unpruned_block
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.index import Earlier
-from p2pledger.client.api.retired import open_history
-from p2pledger.client.api.transaction_lookup import outcomes_from_index
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.block_contents import fetch_transactions, fetch_unpruned_block
+from p2pledger.client.api.reading.index import Earlier
+from p2pledger.client.api.reading.retired import open_history
+from p2pledger.client.api.reading.transaction_lookup import outcomes_from_index
 from p2pledger.client.confidential.opening import Settlement, StateRows, legs_in, notes_of, policies_set_by
 from p2pledger.client.light.client import proofs_when_ready
 from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.fetch import (
     RESPONSE_TIMEOUT_S,
     await_with_timeout,

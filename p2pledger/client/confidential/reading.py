@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable
 
-from p2pledger.client.api.client import Client, PartyAnswer, RequestFailed, Viewed
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.client.confidential.keys import wallet_seed
 from p2pledger.engine.ledger.tables import Account, Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import decode_reply, request_error
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.confidential import Notes, PoolLine, Pools
+from p2pledger.primitives.responses.queries import PartyAnswer
 
 
 async def all_pools(client: Client) -> tuple[int, dict[bytes, PoolLine]]:

@@ -25,8 +25,9 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.client import Client, ConnectionLost, Outcome, TimedOut
-from p2pledger.client.api.wallets import NoteBalance, TradeTerms
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.features.wallets import NoteBalance, TradeTerms
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.confidential import group, messages
 from p2pledger.client.confidential.channel import Channel, KeeperDown, open_channel
 from p2pledger.client.confidential.legs import prove_leg
@@ -40,8 +41,9 @@ from p2pledger.client.confidential.notes import (
     read_as_owner,
 )
 from p2pledger.client.confidential.reading import Policies, all_pools, local_seeds, note_pages, pool_of
+from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.failover import read_with_retry
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -57,6 +59,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolLine
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_text
 
 _T = TypeVar("_T")

@@ -21,8 +21,8 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.application_results import ProvedValue
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.code.application_results import ProvedValue
 from p2pledger.engine.directory.applications import require_application
 from p2pledger.engine.directory.trusted_header import parse_trusted_block
 from p2pledger.engine.ledger.finality import Finality, decode_header
@@ -36,6 +36,7 @@ from p2pledger.engine.ledger.trade_records import (
     stored_table,
 )
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality, fetch_validator_proofs
 from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.engine.rpc.staleness import allow_stale
@@ -53,8 +54,6 @@ from p2pledger.primitives.market.lookalikes import name_keys
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ProofsAnswer
-
-__all__ = ["LightClient"]
 
 _MAX_RECORD_QUERIES: Final = 4
 _FORMAT_VERSION: Final = 1

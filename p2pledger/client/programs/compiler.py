@@ -32,7 +32,6 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.programs.interface import MAX_DEPTH, Interface
 from p2pledger.client.programs.values import SCALED_UNITS
 from p2pledger.engine.storage.files import read_bounded, read_input
@@ -317,6 +316,3 @@ def _integer_parameters(
             yield from _integer_parameters(each["components"], each, assets)
         elif "int" in each["type"]:
             yield (each["name"] or owner.get("name", "")).removesuffix("_"), each, assets
-
-
-add_released_names(__name__)

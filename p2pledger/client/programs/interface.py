@@ -16,7 +16,6 @@ from operator import index
 from typing import Any, Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.parsers import parse_json
@@ -263,6 +262,3 @@ def _parse_source_map(given: list[int]) -> tuple[int, ...]:
     if len(given) % 2 or not all(type(each) is int and 0 <= each < 2**32 for each in given):
         raise ValueError("the table of source lines is not a list of pairs of numbers")
     return tuple(given)
-
-
-add_released_names(__name__)

@@ -36,7 +36,7 @@ from p2pledger.primitives.names import asset_id, asset_text, suggest_name
 from p2pledger.primitives.notation.quoting import split, unquote_name
 from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.programs import ProgramEvent
-from p2pledger.primitives.schema.forms import Account, Switch
+from p2pledger.primitives.schema.fields import Account, Switch
 from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.display import escape_invisible

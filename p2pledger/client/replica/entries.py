@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.market.features.channels.rows import hash_after
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import decode_trusted
@@ -77,6 +76,3 @@ class Cursor:
         entry = Entry(self.position + 1, author, data, paid, height, time_ms, transaction, header)
         skip = self.skip + 1 if height == self.height else 1
         return entry, Cursor(opened_height, entry.position, hash_after(self.running_hash, record), height, skip)
-
-
-add_released_names(__name__)

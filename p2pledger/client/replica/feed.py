@@ -25,13 +25,13 @@ from typing import Final, NoReturn
 import trio
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.client import Client, Endpoint, TimedOut
+from p2pledger.client.api.client import Client
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
 from p2pledger.client.replica.state import DIGEST_TAG
 from p2pledger.engine.ledger.finality import decode_header
 from p2pledger.engine.network.freshness import MAX_AGE_MS
+from p2pledger.engine.rpc.connection import Endpoint, TimedOut
 from p2pledger.engine.rpc.queries import decode_reply, request_error
 from p2pledger.engine.rpc.read_ahead import fetch_together, next_window
 from p2pledger.engine.rpc.staleness import is_stale_allowed
@@ -377,6 +377,3 @@ class Feed:
             hint="Start with an empty directory",
             code="other_history",
         )
-
-
-add_released_names(__name__)

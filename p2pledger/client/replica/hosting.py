@@ -10,10 +10,10 @@ from typing import Generic, TypeVar
 
 import anyio
 
-from p2pledger.client.api.client import ConnectionLost
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.replica.entries import ReplicaStopped
 from p2pledger.client.replica.replica import LoopBridge, MachineT, Replica, closed_error
+from p2pledger.engine.rpc.connection import ConnectionLost
 
 _T = TypeVar("_T")
 

@@ -14,13 +14,14 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.client import Client, ConnectionLost, Outcome, RequestFailed
-from p2pledger.client.api.deliveries import TransactionIntent
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.client.replica.feed import MAX_LAG_S, Feed
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transfer
@@ -149,6 +150,3 @@ class LedgerLink:
         if intent.outcome.reason is Reason.UNAUTHORISED:  # The next entry gets the account's new keys.
             await self._find_keys()
         return intent.outcome
-
-
-add_released_names(__name__)

@@ -26,11 +26,8 @@ from weakref import WeakValueDictionary
 
 import anyio
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.client import TimedOut
-from p2pledger.client.api.deliveries import idempotency_conflict_error
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.replica.directory import SNAPSHOT_FILE as SNAPSHOT_FILE
+from p2pledger.client.api.sending.deliveries import idempotency_conflict_error
 from p2pledger.client.replica.directory import ReplicaDirectory
 from p2pledger.client.replica.entries import Diverged, MachineFailed, ReplicaStopped
 from p2pledger.client.replica.feed import Feed
@@ -47,6 +44,7 @@ from p2pledger.client.replica.state import (
     StateMachine,
     fingerprint_of,
 )
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.chain.transactions import Transfer
@@ -625,6 +623,3 @@ async def open_replica(
         replica = Replica(machine, state, link, bridge, saved_position)
         async with replica._run_tasks(directory, settings, deadline_s):
             yield replica
-
-
-add_released_names(__name__)

@@ -19,7 +19,6 @@ from dataclasses import astuple, dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.transactions import Transfer
@@ -293,6 +292,3 @@ class ReplicaState:
                 code="other_version",
             )
         return fields.value(), fields.value(), version
-
-
-add_released_names(__name__)

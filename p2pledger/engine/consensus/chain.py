@@ -41,7 +41,6 @@ from itertools import chain
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.confirmation import Tally, is_rival_justified
 from p2pledger.engine.consensus.eligibility import Eligibility, EligibilityLookup, PosEligibility
 from p2pledger.engine.consensus.engine import (
@@ -87,8 +86,6 @@ from p2pledger.primitives.chain.records import BlockRecord, Record, VoteRecord
 from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["ChainEngine"]
 
 _MAX_ORPHAN_BYTES: Final = 16_777_216
 _MAX_SENDER_ORPHAN_BYTES: Final = 4_194_304
@@ -1029,6 +1026,3 @@ class ChainEngine(Engine):
         if at_ms != self._timer_at_ms:
             self._timer_at_ms = at_ms
             self._out.append(SetTimer(at_ms))
-
-
-add_released_names(__name__)

@@ -50,11 +50,8 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.rule import ConfirmingMembers, ProducerRule, walk_with_depths
 from p2pledger.primitives.chain.blocks import Header
-
-__all__ = ["Tally"]
 
 _MAX_RIVAL_RANGES: Final = 16
 """How many of a key's newest ranges count on a rival's path. Honest keys rarely leave gaps."""
@@ -160,6 +157,3 @@ def is_rival_justified(tree: Iterable[Header], rule: ProducerRule, members: Conf
                 return True
         path[depth + 1 :] = [ranges]
     return False
-
-
-add_released_names(__name__)

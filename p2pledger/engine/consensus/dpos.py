@@ -32,8 +32,6 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import COMMITMENT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["DposProof", "DposRule", "commitment_to"]
-
 _MAX_SEARCHED_SLOTS: Final = 4_096
 """The most slots that a delegate searches backwards for its commitment. Fewer than three rounds are needed."""
 

@@ -8,11 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["Stake"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +68,3 @@ class PoaEligibility:
 Eligibility = PowEligibility | PosEligibility | DposEligibility | PoaEligibility
 EligibilityLookup = Callable[[bytes], Eligibility | None]
 """Returns the eligible producers after a block, by block id; None if the block is not executed or is forgotten."""
-
-
-add_released_names(__name__)

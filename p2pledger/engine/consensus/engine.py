@@ -27,45 +27,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.evidence import EvidenceKind
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = [
-    "Announce",
-    "BlockArrived",
-    "BlockRef",
-    "BranchArrived",
-    "Broadcast",
-    "CertificateArrived",
-    "CertificateWanted",
-    "Contradiction",
-    "Effect",
-    "Engine",
-    "EpochEnded",
-    "Evidence",
-    "FinalReached",
-    "Finalised",
-    "HeadMoved",
-    "Input",
-    "Notarised",
-    "Offence",
-    "Persist",
-    "Proposal",
-    "ProposalArrived",
-    "RivalSeen",
-    "Send",
-    "SetTimer",
-    "TimerFired",
-    "VoteArrived",
-    "WantBlock",
-    "WantBranch",
-    "WantCertificates",
-    "WorkChanged",
-]
 
 
 @dataclass(frozen=True, slots=True)
@@ -442,6 +408,3 @@ class Engine(Protocol):
     def step(self, event: Input, now_ms: int) -> Sequence[Effect]:
         """Process one input at the given time, and return its effects."""
         ...
-
-
-add_released_names(__name__)

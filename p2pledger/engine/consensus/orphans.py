@@ -15,8 +15,6 @@ from typing import Final
 
 from p2pledger.primitives.chain.blocks import Block
 
-__all__ = ["Orphan", "Orphans"]
-
 _HEADER_BYTES: Final = 1_024
 """The approximate memory of a block, without its digests."""
 _DIGEST_BYTES: Final = 80

@@ -29,8 +29,6 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["PoaRule", "poa_proof"]
-
 _IN_TURN_WEIGHT: Final = 2
 _OUT_OF_TURN_WEIGHT: Final = 1
 

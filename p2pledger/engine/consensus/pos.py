@@ -28,7 +28,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.eligibility import Eligibility, PosEligibility, Stake
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.engine.consensus.pos_rivals import PosBlockSummary
@@ -36,8 +35,6 @@ from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, Produc
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["PosRule", "coin_age", "kernel_wins", "next_modifier"]
 
 _MAX_TARGET: Final = (1 << 256) - 1
 _MAX_SEARCHED_SLOTS: Final = 16
@@ -175,6 +172,3 @@ class PosRule:
             path.append(_RivalPathStep(name, before, modifier, lot, weight))
             heaviest = max(heaviest, weight)
         return heaviest
-
-
-add_released_names(__name__)

@@ -27,8 +27,6 @@ from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, Produc
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["NONCE_BYTES", "PowRule", "search_prefix", "weight_of_target", "work_hash"]
-
 NONCE_BYTES: Final = 8
 _MIN_SAMPLES: Final = 64
 """The fewest hashes from which a rival's work is estimated at a harder target. Fewer could be a minority's luck."""

@@ -20,7 +20,6 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.eligibility import Eligibility, EligibilityLookup, PowEligibility
 from p2pledger.engine.consensus.engine import BlockBuilt, BuildBlock, Effect, NonceSearchDone, SearchNonces
 from p2pledger.engine.consensus.pow import NONCE_BYTES, search_prefix
@@ -29,8 +28,6 @@ from p2pledger.engine.consensus.rule import ProducerRule, ProducerTurn, SlotCloc
 from p2pledger.engine.consensus.tree import TreeBlock
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Producer"]
 
 _NONCES_PER_SEARCH: Final = 65_536
 """The number of nonces that one ``SearchNonces`` request tries."""
@@ -235,6 +232,3 @@ class Producer:
             return None
         self._search = None
         return Block(header, search.block.digests)
-
-
-add_released_names(__name__)

@@ -11,12 +11,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.hashing import ZERO_HASH
-
-__all__ = ["SEAL"]
 
 SEAL: Final = SEAL_KIND
 """The kind of a vote record that holds a promise."""
@@ -63,6 +60,3 @@ class SigningPromise:
             confirmed_to = max(promise.confirmed_to, total.confirmed_to)
             total = cls(newest.slot, confirmed_to, locked.lock_height, locked.lock, newest.block)
         return total
-
-
-add_released_names(__name__)

@@ -9,15 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.eligibility import Eligibility
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.validators import quorum_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.keys import Keypair
-
-__all__: list[str] = []
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +131,3 @@ class ProducerRule(Protocol):
         ``branch`` may be a tree, listed depth first. The result is the weight of its heaviest path.
         """
         ...
-
-
-add_released_names(__name__)

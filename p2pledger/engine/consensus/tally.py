@@ -20,15 +20,12 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import Effect, Evidence, Offence
 from p2pledger.primitives.chain.evidence import EvidenceKind
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind, vote_message
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
-
-__all__ = ["Tally"]
 
 
 def verify_votes(network_id: bytes, validators: Validators, votes: Sequence[Vote]) -> list[bool]:
@@ -285,6 +282,3 @@ class Tally:
 
     def _slots_for(self, kind: VoteKind, block: bytes) -> list[_VoteSlot]:
         return [slot for slot in self._slots.values() if slot.vote.kind is kind and slot.vote.block == block]
-
-
-add_released_names(__name__)

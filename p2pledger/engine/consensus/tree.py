@@ -8,8 +8,6 @@ from p2pledger.engine.consensus.confirmation import Tally
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Block
 
-__all__ = ["TreeBlock"]
-
 
 @dataclass(slots=True, eq=False)
 class TreeBlock:

@@ -35,7 +35,6 @@ from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA, load_protected_key
 from p2pledger.engine.signers.permissions import access_of_others
@@ -49,27 +48,6 @@ from p2pledger.primitives.text.saved_text import decode_text, parse_json_file, r
 if TYPE_CHECKING:
     from p2pledger.engine.network.topology import Topology
 
-__all__ = [
-    "CONFIG_FILE",
-    "GENESIS_FILE",
-    "INDEX_FOLDER",
-    "KEY_FILE",
-    "LOG_FILE",
-    "NETWORK_FILE",
-    "NEVER_VOTED_FILE",
-    "SNAPSHOTS_FOLDER",
-    "PeerAddress",
-    "ServerConfig",
-    "load_config",
-    "load_genesis",
-    "load_keypair",
-    "load_manifest",
-    "load_network",
-    "manifest_text",
-    "write_config",
-    "write_keypair",
-    "write_node_directory",
-]
 
 GENESIS_FILE: Final = "genesis.bin"
 KEY_FILE: Final = "node.key"
@@ -486,6 +464,3 @@ def write_node_directory(config: ServerConfig, genesis: Genesis, keypair: Keypai
     if never_voted:
         write_durably(directory / NEVER_VOTED_FILE, b"")
     write_config(config)
-
-
-add_released_names(__name__)

@@ -14,7 +14,6 @@ from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.signed_files import parse_hex, require_number_within
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.codec import Fields, Value, encode
@@ -23,8 +22,6 @@ from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.hashing import CONTACT_TAG
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
-
-__all__ = ["CONTACTS_FILE", "Contact", "Contacts", "address_text", "host_and_port"]
 
 CONTACTS_FILE: Final = "contacts.json"
 _SCHEMA: Final = "p2pledger.contacts/1"
@@ -196,6 +193,3 @@ class Contacts:
         except (OSError, KeyError, TypeError, ValueError, BadConfiguration) as error:
             hint = "Write it again with: p2pledger node join NETWORK_FILE"
             raise BadConfiguration("the contacts cannot be read", where=str(path), why=str(error), hint=hint) from None
-
-
-add_released_names(__name__)

@@ -16,20 +16,10 @@ import struct
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.directory.config import KEY_FILE
 from p2pledger.engine.storage.files import VOTES_FILE, sync_directory, write_durably
 from p2pledger.primitives.errors import BadConfiguration
-
-__all__ = [
-    "VIEW_FILE",
-    "has_later_vote",
-    "is_marked_original",
-    "mark_original",
-    "require_newest_votes",
-    "require_original",
-]
 
 ORIGINAL_MARKER_FILE: Final = "original"
 VIEW_FILE: Final = "voted_view"
@@ -163,6 +153,3 @@ def require_original(directory: Path) -> None:
         )
     if (directory / ORIGINAL_MARKER_FILE).read_bytes() != _fingerprint(directory) or not _is_view_original(directory):
         mark_original(directory)
-
-
-add_released_names(__name__)

@@ -11,13 +11,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, ClassVar, Final, Self, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.text.saved_text import parse_json_file, require_integer
-
-__all__ = ["approvals_text", "read_proposal", "write_proposal"]
 
 _MAX_BYTES: Final = 1_048_576
 ProposalT = TypeVar("ProposalT")
@@ -130,6 +127,3 @@ def parse_hex(text: Any, width: int) -> bytes:
     if not isinstance(text, str) or not re.fullmatch(f"[0-9a-fA-F]{{{2 * width}}}", text):
         raise ValueError(f"{str(text)[:80]!r} is not {width} bytes in hexadecimal")
     return bytes.fromhex(text)
-
-
-add_released_names(__name__)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.engine.gossip.links import Links
-from p2pledger.engine.network.effects import DialFailed
+from p2pledger.engine.network.events import DialFailed
 from p2pledger.primitives.backoff import Backoff
 
 Address = tuple[str, int]

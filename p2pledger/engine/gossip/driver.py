@@ -9,7 +9,6 @@ from functools import partial
 from math import inf
 from typing import Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.dialling import Address, DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import RUN_ID_BYTES, Message
@@ -18,8 +17,9 @@ from p2pledger.engine.gossip.loops import current_loop
 from p2pledger.engine.gossip.mesh import Mesh, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, Signal
 from p2pledger.engine.gossip.transport import LOG, Transport
-from p2pledger.engine.network.effects import OBSERVER, Effect, Event, TimerFired
+from p2pledger.engine.network.events import OBSERVER, Event, TimerFired
 from p2pledger.engine.network.handshake import LocalIdentity
+from p2pledger.engine.node.effects import Effect
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError, leaf_exceptions
 from p2pledger.primitives.hashing import GOSSIP_NETWORK_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
@@ -234,6 +234,3 @@ def _now_ms() -> int:
 
 def _wall_ms() -> int:
     return time.time_ns() // 1_000_000
-
-
-add_released_names(__name__)

@@ -14,7 +14,6 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.envelope import Envelope
 from p2pledger.primitives.bounded_map import BoundedMap
 
@@ -184,6 +183,3 @@ class DuplicateFilter:
             run.limit_gaps(MAX_GAPS)
             if evicted := self._fragmented_runs.put_newest(run, None):
                 evicted[0].limit_gaps(MIN_GAPS)
-
-
-add_released_names(__name__)

@@ -11,7 +11,6 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -116,6 +115,3 @@ def _data_bytes(entry: object) -> int:
     elif type(entry) is bytes and len(entry) == 32:
         return 0
     raise PeerFault("an entry of a gossip envelope is neither a message nor a digest", code="malformed")
-
-
-add_released_names(__name__)

@@ -11,10 +11,11 @@ from collections.abc import Iterable
 from hashlib import sha256
 from typing import Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.control import CONTROL_TYPES, Goodbye, Offers
-from p2pledger.engine.network.effects import Disconnect, Effect, Event, Received, Send, SessionClosed, SessionOpened
+from p2pledger.engine.network.effects import Disconnect, Send
+from p2pledger.engine.network.events import Event, Received, SessionClosed, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
+from p2pledger.engine.node.effects import Effect
 from p2pledger.primitives.chain.messages import (
     HavePayloads,
     MeshLink,
@@ -198,6 +199,3 @@ class Links:
                     self._sessions_sent_to.add(number)
         self.relay.out.clear()
         return effects
-
-
-add_released_names(__name__)

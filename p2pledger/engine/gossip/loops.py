@@ -16,7 +16,6 @@ from typing import TypeVar
 import trio
 from anyio.from_thread import start_blocking_portal
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.transport.opening import HANDSHAKE_TIMEOUT_S
 from p2pledger.engine.rpc.background import background_tasks
 
@@ -123,6 +122,3 @@ def current_loop() -> TrioLoop | AsyncioLoop:
     except RuntimeError:
         return AsyncioLoop()
     return TrioLoop()
-
-
-add_released_names(__name__)

@@ -26,7 +26,9 @@ from p2pledger.engine.gossip.control import MAX_LINK_BYTES, Evict, Goodbye, Intr
 from p2pledger.engine.gossip.dialling import FAILURES_BEFORE_WARNING, Address, describe_failure
 from p2pledger.engine.gossip.links import LEFT, Links, is_legacy
 from p2pledger.engine.network.addressbook import Endpoint
-from p2pledger.engine.network.effects import Dial, DialFailed, Effect, SessionOpened
+from p2pledger.engine.network.effects import Dial
+from p2pledger.engine.network.events import DialFailed, SessionOpened
+from p2pledger.engine.node.effects import Effect
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import Addresses, Message

@@ -22,7 +22,6 @@ from math import inf
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.broadcast import Broadcast
 from p2pledger.engine.gossip.confirming import Confirmations
 from p2pledger.engine.gossip.control import Fetch, Goodbye
@@ -33,8 +32,10 @@ from p2pledger.engine.gossip.links import KEY_BYTES, LEFT, Links, is_legacy, lin
 from p2pledger.engine.gossip.membership import Membership
 from p2pledger.engine.gossip.ordering import Ordering
 from p2pledger.engine.gossip.streams import WINDOW_MS, Streams
-from p2pledger.engine.network.effects import Dial, DialFailed, Effect, Event, SessionOpened
+from p2pledger.engine.network.effects import Dial
+from p2pledger.engine.network.events import DialFailed, Event, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
+from p2pledger.engine.node.effects import Effect
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 
@@ -430,6 +431,3 @@ def _split_into_envelopes(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tupl
             start, size_bytes = index, 0
         size_bytes += entry_bytes
     yield tuple(queue[start:])
-
-
-add_released_names(__name__)

@@ -21,7 +21,7 @@ from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES,
 from p2pledger.engine.gossip.links import KEY_BYTES
 from p2pledger.engine.gossip.mesh import Counters, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, PeerEvents, Subscription
-from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.primitives.conversions import convert_buffer
 from p2pledger.primitives.errors import InvalidInput, require_type
 from p2pledger.primitives.keys import Keypair

@@ -25,26 +25,19 @@ from typing import Final, NamedTuple, Protocol
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.links import LEFT, TICK_MS, link_id
 from p2pledger.engine.gossip.loops import AsyncioLoop, TrioLoop
 from p2pledger.engine.gossip.membership import Resolve
 from p2pledger.engine.gossip.streams import WINDOW_BYTES
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import (
-    Dial,
-    Disconnect,
-    Effect,
-    Event,
-    Received,
-    Send,
-    SessionClosed,
-    SessionOpened,
-    TimerFired,
-)
+from p2pledger.engine.network.effects import Dial, Disconnect, Send
+from p2pledger.engine.network.events import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened, TimerFired
 from p2pledger.engine.network.frames import encode_frame
-from p2pledger.engine.network.transport import CLIENT, Address, Identity, LocalIdentity, Sessions
+from p2pledger.engine.network.handshake import LocalIdentity
+from p2pledger.engine.network.transport.opening import Address
 from p2pledger.engine.network.transport.session import Session
+from p2pledger.engine.network.transport.sessions import Sessions
+from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.rpc.background import background_tasks
 
 LOG: Final = logging.getLogger("p2pledger.gossip")
@@ -334,6 +327,3 @@ def _is_full(session: Session, limit: _Limit) -> bool:
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
     """Log a transport event. Warnings are lowered to INFO, since peers often come and go in a mesh."""
     LOG.log(logging.ERROR if level == "error" else logging.INFO, "%s %s", event, dict(fields))
-
-
-add_released_names(__name__)

@@ -15,7 +15,6 @@ from types import MappingProxyType
 from typing import Any, ClassVar, Final, Protocol, Self, TypeVar, cast
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.tables import (
     KEY_WIDTHS,
     Account,
@@ -42,8 +41,6 @@ from p2pledger.primitives.accelerators import accelerate
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["Books", "Readable", "Row", "read_row", "validators_in_force"]
 
 _PAGE_ROWS: Final = 256
 _FIRST_PAGE_ROWS: Final = 16
@@ -492,6 +489,3 @@ class Books:
         """Return whether there is evidence against a public key, from any epoch."""
         noted = any(place[:32] == key for place in self._journal.get(Table.EVIDENCE, ()))
         return noted or has_evidence_against(self._state, key)
-
-
-add_released_names(__name__)

@@ -17,18 +17,11 @@ acquisitions of an asset while its holders are counted (``conditions/holders.py`
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_and_terms
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["BlockLimits", "block_limits"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,6 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 
-__all__ = ["Chainspec"]
-
 
 @dataclass(frozen=True, slots=True)
 class Chainspec:

@@ -45,7 +45,6 @@ from operator import attrgetter
 from typing import Final, Protocol, TypeAlias
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.tables import Table, validators_key
 from p2pledger.primitives.chain.blocks import Header
@@ -58,19 +57,6 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.schema.forms import ListOf, Record
-
-__all__ = [
-    "MAX_FINALITY_BYTES",
-    "Finality",
-    "FinalityProof",
-    "ValidatorSets",
-    "check_finality",
-    "check_headers",
-    "require_trusted",
-    "restarted_epochs",
-    "trusted_hash",
-    "validators_of",
-]
 
 MAX_FINALITY_BYTES: Final = 64 * 1024 * 1024
 _MAX_VALIDATOR_PROOFS: Final = 100_000
@@ -568,6 +554,3 @@ def _refuse_former_validators(
                 f"the certificate is signed by {key.hex()}, which is not a validator in epoch {validators.epoch}",
                 code="removed_validator",
             )
-
-
-add_released_names(__name__)

@@ -9,7 +9,6 @@ from types import MappingProxyType
 from typing import Final, Protocol
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.primitives.deferred import dataclass
 
@@ -142,6 +141,3 @@ class Outcome:
 
     def receipts(self) -> Iterator[Receipt]:
         return (self.receipt(index) for index in range(len(self)))
-
-
-add_released_names(__name__)

@@ -10,11 +10,9 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import Annotated, Final, cast
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import ParameterRow, Table, parameter_key
@@ -23,11 +21,6 @@ from p2pledger.primitives.chain.parameters import (
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.schema.forms import since
-
-__all__ = ["KEYS", "CapacityTerms", "capacity_terms", "parameters_in_force", "spec_in_force"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +110,3 @@ def split_parameters_and_terms(values: Mapping[str, int]) -> tuple[Parameters, C
     stated = {item.name: values[item.name] for item in fields(Parameters) if item.name in values}
     voted = {item.name: values[item.name] for item in fields(CapacityTerms) if item.name in values}
     return Parameters(**stated), CapacityTerms(**voted)
-
-
-add_released_names(__name__)

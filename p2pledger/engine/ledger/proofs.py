@@ -16,8 +16,6 @@ from p2pledger.engine.ledger.tables import KEY_WIDTHS
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["MAX_PROOF_BYTES", "prove", "verify"]
-
 MAX_PROOF_BYTES: Final = 1_048_576
 _MAX_PATH_LENGTH: Final = 8 * max(KEY_WIDTHS.values())
 _TABLE_HASHES: Final = 6

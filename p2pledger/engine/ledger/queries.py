@@ -7,10 +7,8 @@ assets and holdings are in ``market/holdings/queries.py``.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import (
     FinalityRow,
@@ -29,16 +27,6 @@ from p2pledger.engine.ledger.tables import (
 )
 from p2pledger.primitives.chain.parameters import OPTIONAL_NAMES, Parameters
 from p2pledger.primitives.chain.validators import Validators
-
-__all__ = [
-    "parameters_of",
-    "rows",
-    "stakes_owned_by",
-    "validators_of",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 _PAGE_ROWS: Final = 1_000
 
@@ -116,6 +104,3 @@ def check_native_supply(version: Readable) -> list[str]:
     if {key: Staked.decode(data) for key, data in rows(version, Table.STAKED)} != behind:
         findings.append("the total stake of a key differs from the sum of its stakes")
     return findings
-
-
-add_released_names(__name__)

@@ -8,8 +8,6 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 
-__all__ = ["Receipt"]
-
 _MAX_RECEIPT_BYTES: Final = 64
 
 

@@ -16,28 +16,16 @@ Every header carries its version (``protocol_version``). Whoever replays or chec
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.approvals import approving_weight
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Table, TableRow
-from p2pledger.primitives.chain.activation import (
-    NEWEST_RULES,
-    RULES_VERSIONS,
-    ActivateRules,
-    rules_message,
-)
+from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.chain.blocks import Header
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.errors import NodeStopped
-
-__all__ = ["RulesRow", "activations", "is_approved", "next_activation"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +98,3 @@ def next_activation(state: Readable, present: int, signed: ActivateRules | None 
     if not Gate.ACTIVATION_BY_OPERATION.applies(present) and signed is not None:
         known.setdefault(signed.version, signed.epoch)
     return min(((version, epoch) for version, epoch in known.items() if version > present), default=None)
-
-
-add_released_names(__name__)

@@ -17,8 +17,6 @@ from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["CHUNK_BYTES", "MAX_CHUNK_BYTES", "Importer", "export_chunks", "import_chunks"]
-
 CHUNK_BYTES: Final = 262_144
 """The default size of a chunk."""
 MAX_CHUNK_BYTES: Final = 917_504

@@ -10,10 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import IntEnum
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Self, TypeAlias
+from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
 from p2pledger import core
-from p2pledger._compat.imports import moved_names
 from p2pledger.primitives.accelerators import accelerate
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import U64_MAX, Value, decode_trusted, encode
@@ -29,45 +28,6 @@ from p2pledger.primitives.schema.forms import (
     since,
     trusted_decoder_of,
 )
-
-__all__ = [
-    "KEY_WIDTHS",
-    "NOBODY",
-    "PART_KEY_WIDTH",
-    "Account",
-    "Asset",
-    "EvidenceRow",
-    "FinalityRow",
-    "Flow",
-    "Holding",
-    "Issued",
-    "Lock",
-    "Native",
-    "ParameterRow",
-    "PartRow",
-    "Party",
-    "Register",
-    "ReplayRow",
-    "Stake",
-    "Staked",
-    "Table",
-    "TableRow",
-    "ValidatorsRow",
-    "asset_of",
-    "engine_key",
-    "evidence_key",
-    "fields_of",
-    "holding_key",
-    "instrument_of",
-    "lock_key",
-    "parameter_key",
-    "register_of",
-    "replay_key",
-    "validators_key",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 class BrokenState(AssertionError):

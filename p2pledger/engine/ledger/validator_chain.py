@@ -14,7 +14,6 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.finality import (
     Finality,
     ValidatorSetProof,
@@ -33,8 +32,6 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-
-__all__ = ["ValidatorChain"]
 
 
 class ValidatorChain:
@@ -171,6 +168,3 @@ class ValidatorChain:
         The signers may have retired, so this alone suits only blocks that the caller has tied to its own chain.
         """
         return check_headers(tuple(headers), certificate, self.genesis, self)
-
-
-add_released_names(__name__)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final, Protocol
 
 from p2pledger.engine.network.block_exchange import Host
-from p2pledger.engine.network.effects import VALIDATOR, Identity
+from p2pledger.engine.network.events import VALIDATOR, Identity
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 

@@ -33,12 +33,9 @@ from hashlib import sha256
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-
-__all__ = ["AddressBook", "Endpoint", "Entry"]
 
 NEW_BUCKETS: Final = 256
 NEW_BUCKETS_PER_SOURCE: Final = 32
@@ -456,6 +453,3 @@ def _decode_endpoint(data: bytes) -> Endpoint:
     if endpoint is None:
         raise PeerFault("an address book has an address that cannot be dialled", code="malformed")
     return endpoint
-
-
-add_released_names(__name__)

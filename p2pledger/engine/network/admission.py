@@ -19,15 +19,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.ledger.books import Readable
-from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.genesis import Genesis
-
-__all__ = ["Admission"]
-
 
 NON_MEMBER_REFUSAL: Final = "stranger", "this key belongs to no member of the network"
 _GUESTS: Final = b"guests"
@@ -112,6 +108,3 @@ class Admission:
         if self._state is None:
             return None if key in self._genesis_keys else NON_MEMBER_REFUSAL
         return self._gatekeeper(self._state(), key, identity.name, is_client=role == CLIENT)
-
-
-add_released_names(__name__)

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Protocol
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
@@ -20,8 +19,6 @@ from p2pledger.engine.node.timers import earliest_ms
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Message, Status
-
-__all__ = ["Host"]
 
 
 class Host(Protocol):
@@ -127,6 +124,3 @@ class BlockExchange(PeerProtocol, Protocol):
     def apply_effect(self, effect: consensus.Effect | Effect) -> None:
         """Carry out an engine effect that concerns other nodes."""
         ...
-
-
-add_released_names(__name__)

@@ -12,11 +12,8 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
-
-__all__: list[str] = []
 
 MAX_BRANCH_PIECE_BLOCKS: Final = 128
 """The maximum number of blocks in one piece of a branch."""
@@ -127,6 +124,3 @@ class BranchDownloads:
         return download.blocks[::-1] if is_complete else [], self.request_branch(
             key, then, now_ms
         ) if follows and then else None
-
-
-add_released_names(__name__)

@@ -29,8 +29,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from p2pledger.engine import system
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["OPEN_AUTHORITY_SEED", "NodeCertificate", "open_authority"]
-
 OPEN_AUTHORITY_SEED: Final = sha256(b"p2pledger open authority: this key is public and authenticates nothing").digest()
 """The private key of the open authority (an Ed25519 seed)."""
 

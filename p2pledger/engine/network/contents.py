@@ -8,11 +8,9 @@ runs outside the node's main loop, on bytes that the loop has read.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import Access
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.blocks import Block
@@ -22,11 +20,6 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.queries import TransactionLine, TransactionsAnswer
 from p2pledger.primitives.responses.storage import Pruned
-
-__all__: list[str] = []
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 _MAX_REQUESTED_IDS: Final = 4_096
 _PAGE_BYTES: Final = 524_288
@@ -84,6 +77,3 @@ def prepare_transactions_answer(
         return TransactionsAnswer(height, block.header.time_ms, tuple(lines), 0)
 
     return run, 1 + sum(len(batch or b"") for batch in batches) // _BYTES_PER_US
-
-
-add_released_names(__name__)

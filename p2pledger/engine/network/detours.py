@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS

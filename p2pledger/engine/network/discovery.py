@@ -27,15 +27,12 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.addressbook import AddressBook, Endpoint, Entry
 from p2pledger.engine.network.effects import Dial
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import MAX_ADDRESSES, Addresses, WantAddresses
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["Discovery"]
 
 _POLL_BACKOFF_MS: Final = Backoff(1_000, 30_000)
 _TEST_DIAL_INTERVAL_MS: Final = 120_000
@@ -324,6 +321,3 @@ class Discovery:
 def _is_same_network_group(one: Endpoint | None, other: Endpoint) -> bool:
     """Return whether two endpoints are in the same network group of the internet. Private networks have no groups."""
     return one is not None and one.network_group == other.network_group and one.scope == other.scope == 2
-
-
-add_released_names(__name__)

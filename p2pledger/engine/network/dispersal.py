@@ -35,11 +35,12 @@ from typing import Final
 
 from p2pledger.engine.consensus.engine import Offence
 from p2pledger.engine.network.block_exchange import Host
-from p2pledger.engine.network.effects import Log, Send
+from p2pledger.engine.network.effects import Send
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.engine.node.batches import peek_digest
+from p2pledger.engine.node.effects import Log
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import (
     PIECE_BYTES,

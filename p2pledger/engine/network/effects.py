@@ -12,59 +12,8 @@ Settings go to ``Peer.configure`` (``events.py``). Otherwise a shell only reads 
 
 from __future__ import annotations
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.network.events import (
-    CLIENT,
-    OBSERVER,
-    VALIDATOR,
-    ClockSet,
-    Computed,
-    DialFailed,
-    Event,
-    Identity,
-    IndexListens,
-    ProbeWanted,
-    Received,
-    RulesRead,
-    SessionClosed,
-    SessionOpened,
-    Started,
-    TimedReceived,
-    TimerFired,
-)
-from p2pledger.engine.node.effects import Compute, Effect, Halt, Log, Persist, Stage
-from p2pledger.engine.node.effects import TraceMark as TraceMark
+from p2pledger.engine.node.effects import Effect
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = [
-    "CLIENT",
-    "OBSERVER",
-    "VALIDATOR",
-    "ClockSet",
-    "Compute",
-    "Computed",
-    "Dial",
-    "DialFailed",
-    "Disconnect",
-    "Effect",
-    "Event",
-    "Halt",
-    "Identity",
-    "IndexListens",
-    "Log",
-    "Persist",
-    "ProbeWanted",
-    "Received",
-    "RulesRead",
-    "Send",
-    "SessionClosed",
-    "SessionOpened",
-    "SetTimer",
-    "Stage",
-    "Started",
-    "TimedReceived",
-    "TimerFired",
-]
 
 # --- effects --------------------------------------------------------------------------------------------------------
 
@@ -107,6 +56,3 @@ class SetTimer(Effect):
     """Send ``TimerFired`` at this time (milliseconds of the same clock as ``now_ms``); replaces the one before."""
 
     at_ms: int | None
-
-
-add_released_names(__name__)

@@ -173,7 +173,7 @@ class QueryGateSet:
 
 @dataclass(frozen=True, slots=True)
 class SpareCoresSet:
-    """The node has this many cores to itself (``server/spare_cores.py``). Until it is told, it assumes none."""
+    """The node has this many cores to itself (``server/loop/spare_cores.py``). Until it is told, it assumes none."""
 
     count: int
 

@@ -13,10 +13,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.bounded_map import BoundedMap
-
-__all__ = ["Fetcher", "Request"]
 
 _TIMEOUT_MS: Final = 500
 _MAX_WANTED: Final = 8_192
@@ -145,6 +142,3 @@ class Fetcher:
             for at in range(0, len(asked), _MAX_ITEMS_PER_REQUEST):
                 requests.append(Request(peer, tuple(asked[at : at + _MAX_ITEMS_PER_REQUEST])))
         return requests
-
-
-add_released_names(__name__)

@@ -8,11 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["HANDSHAKE_LIMIT_BYTES", "HEADER_BYTES", "MESSAGE_LIMIT_BYTES", "FrameReader"]
 
 HEADER_BYTES: Final = 4
 HANDSHAKE_LIMIT_BYTES: Final = 4_096
@@ -90,6 +87,3 @@ class FrameReader:
         while (payload := self.next_payload()) is not None:
             payloads.append(payload)
         return payloads
-
-
-add_released_names(__name__)

@@ -29,7 +29,6 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
@@ -284,6 +283,3 @@ def _quorum_time_ms(times: Mapping[bytes, int], weights: Mapping[bytes, int], ne
         if needed <= 0:
             return times[key]
     return -inf
-
-
-add_released_names(__name__)

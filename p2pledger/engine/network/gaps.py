@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header, is_overwritten_by_restart
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.block_exchange import BlockExchange, Host
@@ -33,8 +32,6 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.storage import StorageAnswer, TurnsAnswer
-
-__all__: list[str] = []
 
 _POLL_INTERVAL_MS: Final = 1_000
 _POLLS_BEFORE_STOP: Final = 8
@@ -178,6 +175,3 @@ class HistoryGaps(PeerProtocol):
         if self._node.genesis.engine == "simplex":
             advice += ", or move chain.db* away (never votes.db) and set from_snapshot in config.json"
         return advice
-
-
-add_released_names(__name__)

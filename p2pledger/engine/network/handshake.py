@@ -31,7 +31,6 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -39,18 +38,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Delegation, Keypair, verify
-
-__all__ = [
-    "WIRE_VERSIONS",
-    "Accept",
-    "Admission",
-    "Handshake",
-    "Hello",
-    "Refuse",
-    "Refused",
-    "decode_handshake",
-    "hello_message",
-]
 
 WIRE_VERSIONS: Final = (6, 5, 4, 3, 2, 1)
 """The supported wire versions, the preferred one first."""
@@ -324,6 +311,3 @@ class Handshake:
     def encode_refusal(fault: PeerFault) -> bytes:
         """Return the handshake message that tells the other end why it is refused."""
         return Refuse(fault.code, fault.what).encode()
-
-
-add_released_names(__name__)

@@ -19,7 +19,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.network.block_exchange import BlockExchange, Host
 from p2pledger.engine.network.branches import MAX_BRANCH_PIECE_BLOCKS, BranchDownloads
@@ -39,8 +38,6 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import BlockMessage, Branch, Chain, Message, WantBranch, WantChain
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
-
-__all__: list[str] = []
 
 _MAX_STARTUP_WAIT_SLOTS: Final = 10
 """The most slots for which a starting node waits for its peers before it produces blocks."""
@@ -248,6 +245,3 @@ class HeaviestChainExchange(BlockExchange):
         for session in self._host.nodes.values():
             if session.mark_known(block.id):
                 self._host.emit(Send(session.number, payload))
-
-
-add_released_names(__name__)

@@ -11,8 +11,6 @@ from collections.abc import Collection, Mapping
 from hashlib import sha256
 from types import MappingProxyType
 
-__all__ = ["neighbours_of"]
-
 
 def neighbours_of(keys: Collection[bytes], degree: int, salt: bytes) -> Mapping[bytes, frozenset[bytes]]:
     """Return each node's neighbours: about ``degree``, as rings may share a pair, and at least two if possible.

@@ -28,7 +28,6 @@ from functools import partial
 from typing import Any, Final, assert_never
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, QueryEffort
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.network.access_review import AccessReview
@@ -39,35 +38,31 @@ from p2pledger.engine.network.detours import DETOUR_QUERY, Detours
 from p2pledger.engine.network.discovery import Discovery
 from p2pledger.engine.network.discovery_protocol import DiscoveryProtocol
 from p2pledger.engine.network.dispersal import Dispersal
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.effects import Disconnect, Send, SetTimer
+from p2pledger.engine.network.events import (
     OBSERVER,
+    SHARED_CORE_INLINE_US,
     ClockSet,
     Computed,
     DialFailed,
-    Disconnect,
     Event,
     Identity,
     IndexListens,
-    ProbeWanted,
-    Received,
-    RulesRead,
-    Send,
-    SessionClosed,
-    SessionOpened,
-    SetTimer,
-    Started,
-    TimerFired,
-)
-from p2pledger.engine.network.events import (
-    SHARED_CORE_INLINE_US,
     InlineBudgetSet,
     MetersSet,
     OperatorSettings,
     PortBound,
+    ProbeWanted,
     QueryGateSet,
+    Received,
+    RulesRead,
+    SessionClosed,
+    SessionOpened,
     Setting,
     SignerAvailable,
     SpareCoresSet,
+    Started,
+    TimerFired,
     TimeSkipped,
 )
 from p2pledger.engine.network.fetch import Fetcher
@@ -168,8 +163,6 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import READ_INDEX_QUERY
 from p2pledger.primitives.responses.queries import BLOCK_AGES_QUERY, CLOCK_QUERY
 from p2pledger.primitives.responses.releases import RELEASE_QUERY
-
-__all__ = ["Peer"]
 
 INLINE_US: Final = 1_000
 """The longest estimated work, in microseconds, that the server lets a node do in its main loop (``Node.inline_us``)."""
@@ -827,6 +820,3 @@ def _split_outcomes(report: ReportFinal | ReportProgress) -> Iterator[tuple[byte
         end = at + _MAX_OUTCOMES_PER_MESSAGE
         rules = tuple((index - at, rule) for index, rule in report.rules if at <= index < end)
         yield report.ids[32 * at : 32 * end], report.codes[4 * at : 4 * end], rules
-
-
-add_released_names(__name__)

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
@@ -111,6 +110,3 @@ class PeerReports(PeerProtocol):
         if not (offsets := sorted(seated or known.values())):
             return None
         return -max(offsets[(len(offsets) - 1) // 2], min(0, offsets[len(offsets) // 2]))
-
-
-add_released_names(__name__)

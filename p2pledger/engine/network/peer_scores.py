@@ -11,10 +11,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-
-__all__ = ["LIMIT_POINTS"]
-
 LIMIT_POINTS: Final = 100
 _OFFENCE_POINTS: Final = 25
 _POSSIBLY_HONEST_POINTS: Final = 5
@@ -61,6 +57,3 @@ class PeerScores:
     def is_banned(self, key: bytes, now_ms: int) -> bool:
         """Return whether this peer's score is high enough for a temporary ban."""
         return 2 * self.points(key, now_ms) >= LIMIT_POINTS
-
-
-add_released_names(__name__)

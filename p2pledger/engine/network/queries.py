@@ -11,11 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from traceback import walk_tb
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import Access, NoAnswer, NotEntitled, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.proofs import prove, proved_keys
@@ -36,13 +34,9 @@ from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses import queries as answers
-from p2pledger.primitives.responses.history import MAX_EVENTS, EventsAnswer, IndexAnswer, Position
+from p2pledger.primitives.responses.history import MAX_EVENTS, EventsAnswer, Position
+from p2pledger.primitives.responses.queries import IndexAnswer
 from p2pledger.primitives.responses.storage import Pruned
-
-__all__ = ["NodeStatus", "answer", "runs_programs"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
@@ -455,6 +449,3 @@ _HANDLERS: Final[dict[str, tuple[int, Callable[[Node, Fields, Access], answers.R
 
 NODE_QUERY_KINDS: Final = ("status", "current", *_HANDLERS, *_HEAVY_KINDS)
 """The queries that every node answers, whatever its application."""
-
-
-add_released_names(__name__)

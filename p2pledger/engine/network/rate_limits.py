@@ -9,10 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-
-__all__: list[str] = []
-
 _MAX_TOKENS: Final = 4_096
 _TOKENS_PER_S: Final = 1_024
 
@@ -47,6 +43,3 @@ class RequestPacer:
     def charge(self, items: int, now_ms: int) -> None:
         """Record a request. An item costs a millisecond, which is a little more than the bucket takes to refill."""
         self.ready_ms = max(self.ready_ms, now_ms - _MAX_TOKENS * 3 // 4) + items
-
-
-add_released_names(__name__)

@@ -12,8 +12,6 @@ from __future__ import annotations
 from types import MappingProxyType
 from typing import Final
 
-__all__ = ["REGIONS", "one_way_ms"]
-
 REGIONS: Final = MappingProxyType(
     {
         "frankfurt": "eu-central-1",

@@ -30,7 +30,6 @@ from hashlib import sha256
 from math import inf
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.rate_limits import TokenBucket
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import (
@@ -50,8 +49,6 @@ from p2pledger.primitives.chain.messages import (
 )
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["HEARTBEAT_MS", "Delivery", "Neighbour", "Outgoing", "Relay", "RelayCounters"]
 
 HEARTBEAT_MS: Final = 500
 _MAX_SEEN_IDS: Final = 65_536
@@ -602,6 +599,3 @@ class Relay:
 
     def _send(self, key: bytes, message: Message, *, bulk: bool = False) -> None:
         self.out.append(Outgoing(key, message, bulk))
-
-
-add_released_names(__name__)

@@ -37,8 +37,7 @@ from enum import StrEnum
 from math import inf
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.consensus.simplex.leaders import quorum_time_ms
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.session import PeerSession
@@ -424,6 +423,3 @@ class Routes:
         if batch.leaders > _MAX_LEADERS:
             return False
         return engine.is_ordering or (engine.collector(next_view) is not None and host.now_ms < batch.due_ms)
-
-
-add_released_names(__name__)

@@ -7,15 +7,12 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.events import CLIENT, Identity
 from p2pledger.engine.network.rate_limits import RequestPacer, TokenBucket
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.responses.releases import NodeRelease
-
-__all__ = ["PeerSession"]
 
 _MAX_KNOWN_BLOCKS: Final = 512
 
@@ -111,6 +108,3 @@ class PeerSession:
             return False
         self._known.put(block_id, None)
         return True
-
-
-add_released_names(__name__)

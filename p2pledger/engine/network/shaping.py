@@ -28,10 +28,7 @@ from collections import deque
 from dataclasses import field
 from typing import Final, NamedTuple, Protocol
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["INITIAL_WINDOW_BYTES", "SEGMENT_BYTES", "UNSHAPED", "Link", "LinkShape", "Uplink"]  # fmt: skip
 
 SEGMENT_BYTES: Final = 1_448
 """The TCP payload of one Ethernet packet, with timestamps enabled."""
@@ -225,6 +222,3 @@ class Link:
                 slow = self._window_bytes < self._threshold_bytes
                 grown = size_bytes if slow else SEGMENT_BYTES * size_bytes // self._window_bytes
                 self._window_bytes = min(self._window_bytes + grown, _MAX_WINDOW_BYTES)
-
-
-add_released_names(__name__)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Access, NoAnswer
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Query
@@ -17,8 +16,6 @@ from p2pledger.primitives.responses.storage import (
     StorageAnswer,
     TurnsAnswer,
 )
-
-__all__: list[str] = []
 
 CHUNK_COST_US: Final = 2_000
 """The estimated cost of reading a chunk. It is high enough to move the read out of the node's main loop."""
@@ -67,6 +64,3 @@ def answer_snapshot_chunk(query: Query, node: Node, reader: Access) -> ChunkAnsw
             f"this node has no snapshot of height {height}, or cannot read a chunk of it at position {cursor}",
         )
     return ChunkAnswer(*found)
-
-
-add_released_names(__name__)

@@ -23,13 +23,10 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators, max_faulty_weight
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["PIECE_BYTES", "Sync", "credible_height", "require_linked"]
 
 MAX_SYNC_BLOCKS: Final = 256
 """The maximum number of blocks in one answer to a sync request."""
@@ -212,6 +209,3 @@ class Sync:
     def _stop(self) -> None:
         self._peer = self._awaited = self._from_height = None
         self._tried.clear()
-
-
-add_released_names(__name__)

@@ -30,7 +30,6 @@ from dataclasses import asdict, field, replace
 from itertools import combinations_with_replacement
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.regions import REGIONS, one_way_ms
 from p2pledger.engine.network.shaping import UNSHAPED, Link, LinkShape, RandomGenerator, Uplink
 from p2pledger.primitives.deferred import dataclass
@@ -38,8 +37,6 @@ from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.saved_text import parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
-
-__all__ = ["NodeLinks", "Override", "Region", "Topology"]
 
 _MAX_LATENCY_MS: Final = 60_000.0
 _MAX_BANDWIDTH_MBIT: Final = 1_000_000.0
@@ -337,6 +334,3 @@ class NodeLinks:
         if shape == UNSHAPED and not self._uplink.bytes_per_s:
             return None
         return Link(shape, self._uplink, self.chance)
-
-
-add_released_names(__name__)

@@ -27,12 +27,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.effects import Stage, TraceMark
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
-
-__all__ = ["TRACE_SCHEMA", "Timelines", "Trace", "header_line", "parse_trace"]
 
 TRACE_SCHEMA: Final = "p2pledger.trace/1"
 TRUNCATION_MARKER: Final = "full"
@@ -155,6 +152,3 @@ class Timelines:
         if stage in (Stage.VOTED, Stage.EXECUTED, Stage.FINAL):
             item = self.block_of.get(item, item)
         return self._first_reached_us.get((name, stage, item))
-
-
-add_released_names(__name__)

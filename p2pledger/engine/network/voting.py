@@ -17,7 +17,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.ledger.finality import check_segment, is_closing, require_child
 from p2pledger.engine.network.block_exchange import BlockExchange, Host
@@ -53,8 +52,6 @@ from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import Faults
-
-__all__: list[str] = []
 
 _CERTIFICATES_COST: Final = 64
 """The number of rate-limit tokens that a peer's request for certificates costs."""
@@ -329,6 +326,3 @@ def _to_wire_message(message: consensus.Proposal | Vote | Certificate) -> Messag
     if isinstance(message, Certificate):
         return CertificateMessage(message.encode())
     return ProposalMessage(message.block.encode(), message.vote.encode())
-
-
-add_released_names(__name__)

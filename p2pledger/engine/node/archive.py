@@ -7,12 +7,9 @@ from dataclasses import dataclass
 from typing import Protocol, TypeAlias, TypeVar
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import NodeStopped
-
-__all__ = ["Archive", "Damaged", "EmptyArchive", "Recovery", "has_batch"]
 
 _K = TypeVar("_K")
 OnFinal: TypeAlias = Callable[[Block, "core.Version", Outcome, Sequence["core.Columns"]], None]
@@ -110,6 +107,3 @@ class Recovery:
     """The pinned block, which the chain must contain."""
     on_final: OnFinal | None = None
     """Gets each block that is executed again, and then each new final one."""
-
-
-add_released_names(__name__)

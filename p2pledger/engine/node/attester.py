@@ -15,7 +15,6 @@ from collections import deque
 from statistics import median_high
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, current_period
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import Outcome
@@ -27,8 +26,6 @@ from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
-
-__all__ = ["Attester"]
 
 _ATTEST_INTERVAL_MS: Final = 60_000
 _RENEWAL_GROWTH_FACTOR: Final = 8
@@ -86,6 +83,3 @@ def _has_other_transactions(outcome: Outcome) -> bool:
     if len(outcome) > len(outcome.told):
         return True
     return not all(told and isinstance(told[0], Attested) for told in outcome.told.values())
-
-
-add_released_names(__name__)

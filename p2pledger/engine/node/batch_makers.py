@@ -14,12 +14,9 @@ from collections.abc import Callable
 from math import inf
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
-
-__all__: list[str] = []
 
 
 class BatchMakers:
@@ -62,6 +59,3 @@ class BatchMakers:
         Such keys are unlimited in number.
         """
         return self._is_public and key not in self._genesis_keys
-
-
-add_released_names(__name__)

@@ -11,12 +11,9 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.capacity import BlockLimits
 from p2pledger.engine.node.batches import ClientSegment
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
-
-__all__: list[str] = []
 
 _MIN_BATCHES_PER_BLOCK: Final = 5
 
@@ -42,6 +39,3 @@ def split_into_batches(
         ]
         yield transactions[start:end], tuple(inside)
         start = end
-
-
-add_released_names(__name__)

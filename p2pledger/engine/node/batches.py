@@ -15,15 +15,12 @@ from dataclasses import field
 from typing import Final, TypeAlias
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.parameters import Parameters, limits_of
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["BadBatch", "BatchPool", "HeldBatch", "check_batch", "check_batches", "limits_of", "maker_of"]
 
 _NON_GENESIS_LANES: Final = 4
 """The number of lanes that all makers outside the genesis share."""
@@ -293,6 +290,3 @@ class BatchPool:
         if self.is_stranger(maker):
             self.strangers_bytes -= batch.size_bytes
         return batch
-
-
-add_released_names(__name__)

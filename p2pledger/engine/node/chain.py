@@ -12,11 +12,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.primitives.chain.blocks import Block
-
-__all__ = ["Chain", "Entry"]
 
 _MAX_KNOWN_BLOCKS: Final = 4_096
 """The most blocks in memory. Only a node that catches up reaches it, and it drops unaccepted blocks first."""
@@ -251,6 +248,3 @@ class Chain:
         siblings.remove(entry)
         if not siblings:
             del self._children[entry.block.header.parent]
-
-
-add_released_names(__name__)

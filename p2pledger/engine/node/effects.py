@@ -11,13 +11,10 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import ProgressStatus, RuleNamesByIndex
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["Compute", "Effect", "Halt", "Log", "Persist", "Stage", "StreamBatch", "WantBatches"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +164,3 @@ class ReportProgress(Effect):
     ids: bytes
     codes: bytes
     rules: RuleNamesByIndex = ()
-
-
-add_released_names(__name__)

@@ -8,7 +8,6 @@ from __future__ import annotations
 from functools import cache, partial
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.eligibility import (
     DposEligibility,
     Eligibility,
@@ -23,8 +22,6 @@ from p2pledger.engine.ledger.tables import Stake as StakeRow
 from p2pledger.engine.node.chain import Chain
 from p2pledger.engine.node.stakes import StakeFinder, total_stake
 from p2pledger.primitives.chain.genesis import Genesis
-
-__all__: list[str] = []
 
 
 class EligibilityCache:
@@ -92,6 +89,3 @@ def _read_pos_eligibility(genesis: Genesis, version: core.Version, stakes: Stake
 
 def _stake_from_row(row: StakeRow) -> Stake:
     return Stake(row.amount, row.since_height, row.key)
-
-
-add_released_names(__name__)

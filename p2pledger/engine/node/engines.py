@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.consensus import simplex
 from p2pledger.engine.consensus.chain import ChainEngine, RecoveredState
 from p2pledger.engine.consensus.dpos import DposRule
 from p2pledger.engine.consensus.eligibility import EligibilityLookup
@@ -15,6 +13,8 @@ from p2pledger.engine.consensus.pos import PosRule
 from p2pledger.engine.consensus.pow import PowRule
 from p2pledger.engine.consensus.promise import SigningPromise
 from p2pledger.engine.consensus.rule import ProducerRule, SlotClock
+from p2pledger.engine.consensus.simplex import recovered
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.node.archive import Archive, Recovery, read_if_intact
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -23,8 +23,6 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.faults import Faults
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["PAST_BLOCKS", "make_chain_engine", "make_simplex"]
 
 PAST_BLOCKS: Final = 256
 """The number of final blocks that a chain engine is given at a start."""
@@ -40,13 +38,13 @@ def make_simplex(
     quorum: int | None,
     faults: Faults,
     allows_passing: bool = False,
-) -> simplex.Simplex:
+) -> Simplex:
     """Create the Simplex engine that continues after the block ``final``, with that epoch's ``validators``."""
-    return simplex.Simplex(
+    return Simplex(
         network_id=genesis.network_id,
         validators=validators,
         keypair=keypair,
-        recovered=simplex.RecoveredState(
+        recovered=recovered.RecoveredState(
             final=BlockRef.of(final),
             votes=tuple(Vote.decode(data) for data in recovery.votes),
             certificates=tuple(Certificate.decode(data) for data in recovery.certificates),
@@ -113,6 +111,3 @@ def producer_rule(genesis: Genesis) -> ProducerRule:
             return PoaRule(clock, genesis.validator_set)
         case _:
             raise AssertionError(f"{genesis.engine} is not an engine of the chain family")
-
-
-add_released_names(__name__)

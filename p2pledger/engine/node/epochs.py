@@ -12,13 +12,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
-
-__all__ = ["Epochs"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +94,3 @@ class StateValidators:
 
     def __iter__(self) -> Iterator[Validators]:
         return iter(())  # Naming a former validator would let a peer cause further signature checks.
-
-
-add_released_names(__name__)

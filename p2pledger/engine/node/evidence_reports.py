@@ -5,14 +5,11 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.mempool import Candidate
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Report, Transaction
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
-
-__all__: list[str] = []
 
 _MAX_REMEMBERED_REPORTS: Final = 1_024
 
@@ -45,6 +42,3 @@ class EvidenceReporter:
             max_fee=parameters.least_fee if fee is None else fee,
         )
         return Candidate(body.sign([self._keypair]), body.id, body.valid_until, 1)
-
-
-add_released_names(__name__)

@@ -26,7 +26,6 @@ from collections.abc import Iterator, Sequence, Set
 from typing import Protocol
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.node.archive import Archive
 from p2pledger.engine.node.chain import Chain, Entry
@@ -44,8 +43,6 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
-
-__all__: list[str] = []
 
 
 class FamilyHost(Protocol):
@@ -247,6 +244,3 @@ class ConsensusFamily(Protocol):
     def apply_effect(self, effect: consensus.Effect) -> None:
         """Carry out an effect that is specific to this family, or pass it on to the peer."""
         ...
-
-
-add_released_names(__name__)

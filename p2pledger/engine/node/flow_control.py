@@ -9,10 +9,6 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-
-__all__ = ["Backlog"]
-
 _TARGET_LATENCY_MS: Final = 1_000
 """The target time from admission to finality."""
 _MIN_BACKLOG_AGE_MS: Final = 500
@@ -95,6 +91,3 @@ class BlockSizeLimit:
             )
         elif 2 * size_bytes >= self.size_bytes:
             self.size_bytes = min(self._max_bytes, 2 * self.size_bytes)
-
-
-add_released_names(__name__)

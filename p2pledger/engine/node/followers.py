@@ -18,7 +18,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.tables import FinalityRow, Table
 from p2pledger.engine.node.batches import BatchPool, HeldBatch
 from p2pledger.engine.node.chain import Chain, Entry
@@ -28,8 +27,6 @@ from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import PeerFault
-
-__all__: list[str] = []
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +191,3 @@ class ProgressReporter:
             )
             for client, told in by_client.items()
         ]
-
-
-add_released_names(__name__)

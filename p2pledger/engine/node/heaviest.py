@@ -22,7 +22,6 @@ from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.chain import ChainEngine
 from p2pledger.engine.node.archive import Recovery, read_if_intact
@@ -36,8 +35,6 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
-
-__all__: list[str] = []
 
 _MAX_REMEMBERED_SENDERS: Final = 4_096
 """The most blocks whose first sender is remembered."""
@@ -208,6 +205,3 @@ class HeaviestChainFamily(ConsensusFamily):
             return count if nonce is None else nonce - start + 1
 
         self._host.out.schedule_job(run, on_searched, cost_us=count // _HASHES_PER_US, hashes=count_hashes)
-
-
-add_released_names(__name__)

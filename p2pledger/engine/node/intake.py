@@ -20,7 +20,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.ledger.queries import read_replay_row
 from p2pledger.engine.node.archive import Recovery, has_batch
@@ -33,7 +32,6 @@ from p2pledger.engine.node.batches import (
     HeldBatch,
     Sender,
     check_batches,
-    limits_of,
     make_batch,
     peek_digest,
     scan_signed_batch,
@@ -49,14 +47,12 @@ from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.submissions import SubmissionTracker
 from p2pledger.engine.node.trials import MAX_PENDING, Refusals, Trials
 from p2pledger.primitives.backoff import Backoff
-from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
 from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord
 from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["Intake"]
 
 _SIGNATURE_COST_US: Final = 10
 """The estimated cost of verifying a signature, in microseconds."""
@@ -754,6 +750,3 @@ class Intake:
         held = self.pool.open[digest]
         valid_until = (held.columns.valid_until(index) for index in range(held.columns.count))
         return bool(held.segments) and any(height > self._host.final_height for height in valid_until)
-
-
-add_released_names(__name__)

@@ -16,12 +16,11 @@ can keep the ledger ahead, but gains only the one millisecond by which every blo
 that, a block that arrives too early counts as seen only once it is notarised: otherwise leaders could show their blocks
 early to a different minority each time, and add up the head starts.
 
-The chain engines need one clock that never goes back (``server/clock.py``), so their offset stays 0.
+The chain engines need one clock that never goes back (``server/loop/clock.py``), so their offset stays 0.
 """
 
 from __future__ import annotations
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.chain import Entry
 
 
@@ -60,6 +59,3 @@ class LedgerClock:
             return True
         seen_ms = max(parent.seen_ms or (self._started_ms if parent.outcome else now_ms), self._started_ms)
         return time_ms > parent.block.header.time_ms + 1 + now_ms - seen_ms
-
-
-add_released_names(__name__)

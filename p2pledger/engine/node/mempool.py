@@ -18,16 +18,13 @@ from operator import attrgetter
 from typing import Final, Literal, NamedTuple, overload
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.node.batches import ClientSegment, Sender, limits_of
-from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
+from p2pledger.engine.node.batches import ClientSegment, Sender
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["CAPACITY_BYTES", "Candidate", "Mempool", "check_transactions"]
 
 CAPACITY_BYTES: Final = 16 * 1024 * 1024
 CLIENT_SHARE: Final = 2
@@ -303,6 +300,3 @@ def _pop_within(queue: deque[_ClientGroup], size_bytes: int, signatures: int, wo
         size_bytes, signatures, work = left
         groups.append(queue.popleft())
     return groups
-
-
-add_released_names(__name__)

@@ -30,10 +30,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.consensus import engine as consensus
-from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.consensus.simplex.leaders import LeaderReport
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -79,8 +78,6 @@ from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.queries import MAX_BLOCK_AGES
-
-__all__ = ["Node"]
 
 _MAX_LOGGED_FAULTS: Final = 32
 _MAX_BOUNDED_WORK: Final = 50_000
@@ -1044,6 +1041,3 @@ def _describe_conflict_side(side: Certificate | consensus.BlockRef | None) -> st
         return f"the chain with block {side.id.hex()[:16]} at height {side.height}"
     what = f"block {side.block.hex()[:16]}" if side.block != ZERO_HASH else "no block"
     return f"view {side.view} {side.kind.name.lower()}d {what}"
-
-
-add_released_names(__name__)

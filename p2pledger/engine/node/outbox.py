@@ -8,12 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.node.effects import Compute, Effect, JobKind, Log, Stage, TraceMark, block_trace_marks
 from p2pledger.primitives.chain.blocks import Block
-
-__all__ = ["NodeEffect", "Outbox"]
 
 NodeEffect = Effect | consensus.Effect
 
@@ -99,6 +96,3 @@ class Outbox:
         """Emit the trace marks of a complete block's stage."""
         if self.is_tracing:
             self.extend(block_trace_marks(stage, block))
-
-
-add_released_names(__name__)

@@ -26,11 +26,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.eligibility import DposEligibility, PoaEligibility
 from p2pledger.engine.consensus.engine import CertificateArrived, Input, VoteArrived
 from p2pledger.engine.consensus.rule import SlotClock
-from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.eligibility import read_eligibility
 from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
@@ -237,6 +236,3 @@ class ProposalCounts:
         counts = self.by_key.pop(key, None) or Counter[str]()
         counts[outcome] += 1
         self.by_key.put(key, counts)
-
-
-add_released_names(__name__)

@@ -24,7 +24,6 @@ from itertools import chain
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -44,8 +43,6 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["Proposals", "Verdict"]
 
 _MAX_PENDING_CHECKS: Final = 1_024
 """The most blocks that may wait for a verdict under Simplex. Beyond that, the oldest is rejected.
@@ -294,6 +291,3 @@ class Proposals:
             if digest not in ordered and digest not in self._pool.doubtful and held.columns.rules_version <= version
         ]
         return choose_batches(waiting, limits, self.size_limit.size_bytes, version, self._urgent, parent.block.height)
-
-
-add_released_names(__name__)

@@ -17,7 +17,6 @@ from math import inf
 from typing import Any, Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, NoAnswer
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.node.effects import JobKind
@@ -180,6 +179,3 @@ class RecentStreams:
                 return EventsAnswer(self.height, Position(height, block.id, skip + len(some)), tuple(blocks))
         end = Position(self.height, self._blocks[self.height].id, WHOLE_BLOCK)
         return EventsAnswer(self.height, end, tuple(blocks))
-
-
-add_released_names(__name__)

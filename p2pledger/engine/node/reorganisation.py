@@ -16,8 +16,6 @@ from typing import Final
 
 from p2pledger.engine.node.chain import Chain, Entry
 
-__all__ = ["Fork", "Head"]
-
 _MAX_REMEMBERED_FORKS: Final = 32
 _MAX_REVERTED_IDS: Final = 512
 """The most reverted ids kept for one reorganisation, so that all reorganisations fit one message."""

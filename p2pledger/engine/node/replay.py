@@ -15,13 +15,11 @@ from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import NO_TASKS_RUN, TASKS_POSSIBLY_RUN, Outcome
 from p2pledger.engine.node.archive import Archive, OnFinal, Recovery
-from p2pledger.engine.node.batches import limits_of
 from p2pledger.engine.node.chain import Chain
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.errors import NodeStopped
-
-__all__ = ["replay"]
 
 
 def replay(

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.archive import Archive
-
-__all__ = ["Retention", "retention_of"]
 
 
 class Retention:
@@ -57,6 +54,3 @@ class Retention:
 
 def retention_of(archive: Archive) -> Retention:
     return archive if isinstance(archive, Retention) else Retention()
-
-
-add_released_names(__name__)

@@ -19,7 +19,6 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -33,12 +32,10 @@ from p2pledger.engine.ledger.rules_in_force import (
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Halt
 from p2pledger.engine.node.outbox import Outbox
-from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS, ActivateRules
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Header
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.errors import NodeStopped
-
-__all__: list[str] = []
 
 _MAX_BUILDERS: Final = 1_024
 """The maximum number of builders examined when deciding whether a quorum backs the first block after rules version 1.
@@ -173,6 +170,3 @@ class RulesVersions:
         if self._approval_cache is None or self._approval_cache[0] != epoch:
             self._approval_cache = epoch, is_approved(self._file_activation, entry.outcome.version, epoch, self._spec)
         return self._approval_cache[1]
-
-
-add_released_names(__name__)

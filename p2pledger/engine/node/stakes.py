@@ -19,8 +19,6 @@ from p2pledger.engine.ledger.elections.pos import stake_of
 from p2pledger.engine.ledger.elections.stake_total import stake_total
 from p2pledger.engine.ledger.tables import Stake, Staked, Table
 
-__all__ = ["StakeFinder"]
-
 _PAGE_ROWS: Final = 1_000
 _PAGES_PER_LOOKUP: Final = 4
 """The pages of the table that one lookup reads."""

@@ -20,7 +20,6 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import TrialRefusal
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.engine.node.archive import Archive, Damaged
@@ -34,8 +33,6 @@ from p2pledger.primitives.chain.messages import RuleNamesByIndex
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-
-__all__ = ["NO_RULES"]
 
 NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _NO_REFUSALS: Final[Mapping[bytes, TrialRefusal]] = MappingProxyType({})
@@ -375,6 +372,3 @@ def _group_by_client(segments: Sequence[ClientSegment]) -> list[tuple[int, list[
 
 def _transactions_in(columns: core.Columns) -> list[bytes]:
     return list(map(columns.transaction, range(columns.count)))
-
-
-add_released_names(__name__)

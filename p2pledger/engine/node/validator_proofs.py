@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.finality import NO_VALIDATOR_PROOF, build_validator_proof, restarted_epochs
 from p2pledger.engine.node.archive import Archive
 from p2pledger.engine.node.family import ConsensusFamily
@@ -18,8 +17,6 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import ValidatorProofRecord
 from p2pledger.primitives.chain.votes import Certificate
-
-__all__: list[str] = []
 
 
 class ValidatorProofRecorder:
@@ -71,6 +68,3 @@ class ValidatorProofRecorder:
     ) -> tuple[ValidatorProofRecord]:
         self._epoch = certificate.epoch
         return (ValidatorProofRecord(self._epoch + 1, build_validator_proof(before, headers, certificate).encode()),)
-
-
-add_released_names(__name__)

@@ -26,9 +26,8 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
-from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.ledger.outcome import TASKS_POSSIBLY_RUN
 from p2pledger.engine.ledger.rules_in_force import activations
 from p2pledger.engine.node.archive import Recovery
@@ -43,8 +42,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import NodeStopped, PeerFault
 from p2pledger.primitives.faults import Faults
-
-__all__: list[str] = []
 
 MANY_VALIDATORS: Final = 16
 """The number of validators from which a node limits its all-to-all messages, even at the cost of latency."""
@@ -371,6 +368,3 @@ def _newest_finalisation(recovery: Recovery, final: Block) -> Certificate | None
     own = [certificate for certificate in finalisations if certificate.block == final.id]
     newest = max(finalisations, key=lambda certificate: certificate.view, default=None)
     return own[0] if own else newest
-
-
-add_released_names(__name__)

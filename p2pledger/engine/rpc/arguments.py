@@ -11,16 +11,14 @@ from inspect import Signature, signature, unwrap
 from types import SimpleNamespace
 from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
-from p2pledger.primitives.chain.transactions import Operation, read_operation
+from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
-
-__all__: list[str] = []
+from p2pledger.primitives.schema.forms import Operation
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -147,6 +145,3 @@ def require_keypairs(keypairs: object) -> tuple[Keypair, ...]:
             )
         found.append(keypair)
     return tuple(found)
-
-
-add_released_names(__name__)

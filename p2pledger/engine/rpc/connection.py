@@ -11,19 +11,11 @@ from typing import Any, Final, Self, TypeVar
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import (
-    CLIENT,
-    CannotConnect,
-    Counters,
-    Identity,
-    LocalIdentity,
-    Refused,
-    Session,
-    connect,
-    open_session,
-)
+from p2pledger.engine.network.events import CLIENT, Identity
+from p2pledger.engine.network.handshake import LocalIdentity, Refused
+from p2pledger.engine.network.transport.opening import CannotConnect, connect, open_session
+from p2pledger.engine.network.transport.session import Counters, Session
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.client_keys import KeyReplacements
 from p2pledger.primitives.backoff import Backoff
@@ -34,8 +26,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
-
-__all__ = ["Connection", "ConnectionLost", "NodeRefused", "RequestFailed", "TimedOut"]
 
 _REFUSAL_HINTS: Final = {
     "wrong_network": "The node and the genesis belong to different networks",
@@ -542,6 +532,3 @@ async def _open_session(endpoint: Endpoint, genesis: Genesis, local: LocalIdenti
     except (Refused, PeerFault) as error:
         hint = _REFUSAL_HINTS.get(error.code, "")
         raise NodeRefused(error.what, where=f"{endpoint.host}:{endpoint.port}", hint=hint, code=error.code) from None
-
-
-add_released_names(__name__)

@@ -20,8 +20,7 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.network.transport import Session
+from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, PendingRequest, TimedOut, Unconfirmed
 from p2pledger.engine.rpc.staleness import accept_stale, is_stale_allowed
@@ -362,6 +361,3 @@ def _is_usable(freshness: NodeFreshness, to_submit: bool) -> bool:
 
 def _staleness_of(name: str, answer: MarkedAnswer) -> Staleness | None:
     return Staleness(name, answer.stale, answer.height, answer.age_ms or None) if answer.stale else None
-
-
-add_released_names(__name__)

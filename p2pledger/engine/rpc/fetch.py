@@ -7,7 +7,6 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.finality import Finality, ValidatorSetProof, require_child
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.connection import RequestFailed, TimedOut
@@ -15,8 +14,6 @@ from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["fetch_finality"]
 
 _T = TypeVar("_T")
 
@@ -133,6 +130,3 @@ async def fetch_certified_headers(client: NodeQueries, height: int) -> tuple[tup
         if found := await await_with_timeout(fetch_until_finalised()):
             return tuple(headers), found[1], found[0]
     raise RequestFailed(f"the node has no finality certificate above height {height}", code="no_certificate")
-
-
-add_released_names(__name__)

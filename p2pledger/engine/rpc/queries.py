@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.engine.network.transport import Session
+from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import Failover

@@ -10,7 +10,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.engine.network.transport import Session
+from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.batching import MAX_QUEUED, Batcher
 from p2pledger.engine.rpc.connection import RequestFailed

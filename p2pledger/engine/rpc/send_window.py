@@ -16,8 +16,6 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
-
 MIN_WINDOW: Final = 64
 _GROWTH_RATE: Final = 0.25
 _MAX_PAUSE_MS: Final = 5_000
@@ -67,6 +65,3 @@ class SendWindow:
         self._size += _GROWTH_RATE * accepted
         self._in_flight -= count
         self._first_waiter.unpark()
-
-
-add_released_names(__name__)

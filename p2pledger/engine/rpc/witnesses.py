@@ -28,7 +28,8 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
 
-from p2pledger.engine.network.transport import CannotConnect, Session
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.agreement import (
     UNCONFIRMED_QUERIES,
     Vote,

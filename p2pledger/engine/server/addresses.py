@@ -11,14 +11,11 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.network.addressbook import AddressBook
 from p2pledger.engine.network.discovery import Discovery
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["ADDRESSES_FILE"]
 
 ADDRESSES_FILE: Final = "addresses.bin"
 _SAVE_INTERVAL_S: Final = 60.0
@@ -64,6 +61,3 @@ class AddressBookFile:
             partial.replace(self._path)
         except OSError as error:  # The node goes on: at its next start it asks its seeds.
             self._journal.write("error", "addresses_not_written", (("sentence", error.strerror or str(error)),))
-
-
-add_released_names(__name__)

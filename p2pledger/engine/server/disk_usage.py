@@ -15,8 +15,6 @@ from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["DiskUsage", "bytes_on_disk", "usage_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class DiskUsage:

@@ -10,23 +10,31 @@ from typing import Final
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Event, IndexListens, RulesRead
 from p2pledger.engine.network.events import (
+    OBSERVER,
+    VALIDATOR,
+    Event,
+    IndexListens,
     InlineBudgetSet,
     PortBound,
     QueryGateSet,
+    RulesRead,
     SignerAvailable,
     SpareCoresSet,
 )
 from p2pledger.engine.network.handshake import LocalIdentity
-from p2pledger.engine.network.transport import Address, Sessions
+from p2pledger.engine.network.transport.opening import Address
 from p2pledger.engine.network.transport.poller import Poller
-from p2pledger.engine.server.driver import Driver
-from p2pledger.engine.server.monitoring import Probe
+from p2pledger.engine.network.transport.sessions import Sessions
+from p2pledger.engine.server.feed.stored_blocks import StoredBlockSignal
+from p2pledger.engine.server.loop.driver import Driver
+from p2pledger.engine.server.loop.resources import processor_count
+from p2pledger.engine.server.loop.spare_cores import SpareCores
+from p2pledger.engine.server.observability.monitoring import Probe
+from p2pledger.engine.server.observability.operator_services import OperatorServices
+from p2pledger.engine.server.observability.readiness import Readiness
+from p2pledger.engine.server.observability.timings import TimingsWriter
 from p2pledger.engine.server.opened_node import OpenNode
-from p2pledger.engine.server.operator_services import OperatorServices
-from p2pledger.engine.server.readiness import Readiness
-from p2pledger.engine.server.resources import processor_count
 from p2pledger.engine.server.rules_file import watch_rules_file
 from p2pledger.engine.server.running import RunningServer, as_standard_peer
 from p2pledger.engine.server.safety_stop import (
@@ -34,9 +42,6 @@ from p2pledger.engine.server.safety_stop import (
     record_stop,
     stop_in_force,
 )
-from p2pledger.engine.server.spare_cores import SpareCores
-from p2pledger.engine.server.stored_blocks import StoredBlockSignal
-from p2pledger.engine.server.timings import TimingsWriter
 from p2pledger.engine.server.tracing import clock_us
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.records import Record

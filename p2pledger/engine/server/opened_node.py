@@ -18,16 +18,16 @@ from p2pledger.engine.directory.restore_detection import (
     require_newest_votes,
 )
 from p2pledger.engine.server.addresses import AddressBookFile
-from p2pledger.engine.server.checkpoints import CheckpointWriter
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.latencies import Latencies
-from p2pledger.engine.server.pruning import Pruner, run_in_background
-from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.integrity.scrubbing import Scrubber
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.observability.journal import Journal
+from p2pledger.engine.server.observability.latencies import Latencies
 from p2pledger.engine.server.running import PeerInterface, as_standard_peer
-from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.shaper import Shaper
-from p2pledger.engine.server.snapshots import SnapshotWriter
+from p2pledger.engine.server.store.checkpoints import CheckpointWriter
+from p2pledger.engine.server.store.pruning import Pruner, run_in_background
+from p2pledger.engine.server.store.retention import RetainingArchive
+from p2pledger.engine.server.store.snapshots import SnapshotWriter
 from p2pledger.engine.server.tracing import Tracer
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.genesis import Genesis
@@ -35,7 +35,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 if TYPE_CHECKING:
-    from p2pledger.engine.server.index_feed import IndexFeed
+    from p2pledger.engine.server.feed.index_feed import IndexFeed
     from p2pledger.engine.server.signer_watch import WatchedSigner
 
 _POLL_S: Final = 0.01

@@ -33,25 +33,25 @@ from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.addresses import AddressBookFile
-from p2pledger.engine.server.archive import StoreArchive
-from p2pledger.engine.server.checkpoints import CheckpointWriter, open_state_store, undoing_failed_rebuild
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.latencies import Latencies, TimedKeypair
+from p2pledger.engine.server.integrity.repair_sources import RepairSources
+from p2pledger.engine.server.integrity.scrubbing import Scrubber
+from p2pledger.engine.server.integrity.startup_repair import repair_at_start
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.observability.journal import Journal
+from p2pledger.engine.server.observability.latencies import Latencies, TimedKeypair
+from p2pledger.engine.server.observability.slow_calls import watch_slow_calls
 from p2pledger.engine.server.opened_node import OpenNode
-from p2pledger.engine.server.pruning import Pruner, run_in_background
-from p2pledger.engine.server.repair_sources import RepairSources
-from p2pledger.engine.server.retention import RetainingArchive
 from p2pledger.engine.server.running import MakePeer, PeerInterface
 from p2pledger.engine.server.safety_stop import (
     require_no_stop,
     require_not_ended,
 )
-from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.shaper import Shaper
-from p2pledger.engine.server.slow_calls import watch_slow_calls
-from p2pledger.engine.server.snapshots import SnapshotWriter
-from p2pledger.engine.server.startup_repair import repair_at_start
+from p2pledger.engine.server.store.archive import StoreArchive
+from p2pledger.engine.server.store.checkpoints import CheckpointWriter, open_state_store, undoing_failed_rebuild
+from p2pledger.engine.server.store.pruning import Pruner, run_in_background
+from p2pledger.engine.server.store.retention import RetainingArchive
+from p2pledger.engine.server.store.snapshots import SnapshotWriter
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.engine.storage.damaged_rows import is_structural, rebuild_reason, request_rebuild
@@ -142,7 +142,7 @@ async def _open_once(
         archive = RetainingArchive(store, snapshots)
         pruner = Pruner(config, genesis, store, snapshots, trio.from_thread.check_cancelled, application)
         if config.from_snapshot and not store.final_height:
-            from p2pledger.engine.server.state_sync import StateSync  # Other starts do not need it.
+            from p2pledger.engine.server.store.state_sync import StateSync  # Other starts do not need it.
 
             await StateSync(config, genesis, unwatched, store, snapshots, journal).run()
         if config.keep_blocks:
@@ -178,7 +178,7 @@ async def _open_once(
         checkpoints = CheckpointWriter(states, store, config.snapshot_every, journal)
         feed = None
         if config.index:
-            from p2pledger.engine.server.index_feed import IndexFeed  # Other starts do not need it.
+            from p2pledger.engine.server.feed.index_feed import IndexFeed  # Other starts do not need it.
 
             feed = IndexFeed(
                 config.directory, genesis.network_id, application, lambda: store.final_height, journal.write

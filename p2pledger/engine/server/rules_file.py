@@ -26,8 +26,6 @@ from p2pledger.engine.directory.signed_files import (
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 
-__all__ = ["RULES_FILE", "RulesProposal", "watch_rules_file"]
-
 RULES_FILE: Final = "rules.json"
 _SCHEMA: Final = "p2pledger.rules.proposal/1"
 _POLL_INTERVAL_S: Final = 2.0

@@ -9,27 +9,29 @@ from typing import Protocol
 import trio
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.network.effects import Effect, Event, Identity, ProbeWanted
 from p2pledger.engine.network.events import (
+    Event,
+    Identity,
+    ProbeWanted,
     TimeSkipped,
 )
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.read_only import ConfigurablePeer
 from p2pledger.engine.network.topology import LinkFaults
-from p2pledger.engine.network.transport import Address, Counters, Sessions
+from p2pledger.engine.network.transport.opening import Address
+from p2pledger.engine.network.transport.session import Counters
+from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.rpc.health import Health
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.driver import Driver
-from p2pledger.engine.server.monitoring import resident_mib
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.loop.driver import Driver
+from p2pledger.engine.server.observability.monitoring import resident_mib
 from p2pledger.engine.server.shaper import Shaper
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["MakePeer", "RunningServer", "Stats"]
 
 
 class _StatusInterface(Protocol):
@@ -219,6 +221,3 @@ class RunningServer:
             commits=self._driver.commits,
             votes=self.votes,
         )
-
-
-add_released_names(__name__)

@@ -13,7 +13,6 @@ from typing import Any
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.directory.config import (
     LOG_FILE,
@@ -22,22 +21,19 @@ from p2pledger.engine.directory.config import (
 from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts
 from p2pledger.engine.network.transport.opening import LogLine
 from p2pledger.engine.network.transport.poller import Poller
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.monitoring import Probe
+from p2pledger.engine.server.loop.clock import Clock
 from p2pledger.engine.server.node_server import NodeServer
+from p2pledger.engine.server.observability.journal import Journal
+from p2pledger.engine.server.observability.monitoring import Probe
 from p2pledger.engine.server.opening import open_node
-from p2pledger.engine.server.pruning import prepare_disk
-from p2pledger.engine.server.running import MakePeer, RunningServer, Stats
-from p2pledger.engine.server.running import PeerInterface as PeerInterface
+from p2pledger.engine.server.running import MakePeer, RunningServer
 from p2pledger.engine.server.safety_stop import (
     require_no_stop,
 )
+from p2pledger.engine.server.store.pruning import prepare_disk
 from p2pledger.engine.server.validator_queries import with_contacts
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, leaf_exceptions
-
-__all__ = ["MakePeer", "RunningServer", "Stats", "serve"]
 
 
 async def serve(
@@ -113,7 +109,9 @@ async def serve(
 
 
 async def _open_probe(config: ServerConfig, probe: Probe, stack: AsyncExitStack) -> None:
-    from p2pledger.engine.server.endpoints import open_probe_server  # Other nodes start sooner without HTTP.
+    from p2pledger.engine.server.observability.endpoints import (
+        open_probe_server,  # Other nodes start sooner without HTTP.
+    )
 
     try:
         await stack.enter_async_context(open_probe_server(config.metrics, probe))
@@ -127,6 +125,3 @@ def _only_reason(group: BaseExceptionGroup[BaseException]) -> P2PLedgerError | N
     """Return a group's single P2PLedgerError, if all its other errors are cancellations."""
     causes = [leaf for leaf in leaf_exceptions(group) if not isinstance(leaf, trio.Cancelled)]
     return causes[0] if len(causes) == 1 and isinstance(causes[0], P2PLedgerError) else None
-
-
-add_released_names(__name__)

@@ -5,14 +5,11 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.contacts import Contact
-from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.events import CLIENT, Identity
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.topology import LinkFaults, NodeLinks, Topology
 from p2pledger.primitives.chain.genesis import Genesis
-
-__all__ = ["Shaper"]
 
 
 class Shaper:
@@ -37,6 +34,3 @@ class Shaper:
         if identity.role == CLIENT:
             return None
         return self._links.make_link(self._names.get(identity.node_key, identity.name))
-
-
-add_released_names(__name__)

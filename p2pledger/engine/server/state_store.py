@@ -29,7 +29,7 @@ from p2pledger.engine import system
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.ledger.snapshot import CHUNK_BYTES, Importer, export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.engine.server.resources import state_cache_bytes
+from p2pledger.engine.server.loop.resources import state_cache_bytes
 from p2pledger.engine.storage.errors import SnapshotFailed, StorageFailed
 from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_directory, write_durably
 from p2pledger.engine.storage.scratch import SCRATCH_HINT, choose_scratch_parent, require_space, total_bytes

@@ -9,12 +9,10 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.network.effects import Event, Stage, TimedReceived, TraceMark
+from p2pledger.engine.network.events import Event, TimedReceived
 from p2pledger.engine.network.tracing import TRUNCATION_MARKER, Trace, format_trace_line, header_line, parse_trace
+from p2pledger.engine.node.effects import Stage, TraceMark
 from p2pledger.primitives.errors import BadConfiguration
-
-__all__ = ["TRACE_FILE", "Tracer", "clock_us", "read_trace"]
 
 TRACE_FILE: Final = "trace.csv"
 _LIMIT_BYTES: Final = 256 * 1_048_576
@@ -74,6 +72,3 @@ def read_trace(path: Path, *, only: Iterable[bytes] | None = None) -> Trace:
         why = (error.strerror if isinstance(error, OSError) else "") or str(error)
         raise BadConfiguration("the trace cannot be read", where=str(path), why=why) from None
     return parse_trace(text, where=str(path))
-
-
-add_released_names(__name__)

@@ -18,22 +18,19 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.network.read_only import ReadOnlyPeer
-from p2pledger.engine.network.transport import Address
+from p2pledger.engine.network.transport.opening import Address
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import NodeQueries
-from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.readiness import QUORUM_ENGINES
+from p2pledger.engine.server.observability.journal import Journal
+from p2pledger.engine.server.observability.readiness import QUORUM_ENGINES
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.validators import max_faulty_weight
 from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault, SignerFailed
-
-__all__ = ["with_contacts"]
 
 _POLL_INTERVAL_S: Final = 0.5
 _DISCONNECTED_QUERY_INTERVAL_POLLS: Final = 10
@@ -225,6 +222,3 @@ class ContactExchange:
                 hint="Move chain.db* and snapshots away, and keep them until the node has synced again from its peers",
                 code="foreign_state_root",
             )
-
-
-add_released_names(__name__)

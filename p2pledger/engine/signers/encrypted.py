@@ -18,8 +18,6 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import require_integer
 
-__all__ = ["EncryptedKey", "encrypt", "environment_for"]
-
 _KDF_PASSES: Final = 3
 _KDF_MEMORY_MIB: Final = 64
 _MAX_KDF_PASSES: Final = 16

@@ -28,8 +28,6 @@ from p2pledger.primitives.keys import Delegation, Keypair, verify
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
 
-__all__ = ["ExternalSigner"]
-
 _PROTOCOL_VERSION: Final = 1
 _MAX_ANSWER_BYTES: Final = 4_096
 _MAX_TIMEOUT_S: Final = 3_600

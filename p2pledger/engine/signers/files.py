@@ -8,14 +8,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.signers.permissions import access_of_others
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["PROTECTED_SCHEMA", "protected_fields"]
-
 PROTECTED_SCHEMA: Final = "p2pledger.key/2"
+_EXAMPLE_SIGNER: Final = "p2pledger.engine.signers.example"
 
 
 def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dict[str, Any]:
@@ -68,7 +66,10 @@ def _load_external_key(values: Mapping[str, Any], path: Path, public_key: bytes)
     if "signer" in values:
         signer = values["signer"]
         directory = path.parent / signer["directory"]
-        key = ExternalSigner(signer["command"], public_key, timeout_s=signer["timeout_s"], directory=directory)
+        command = signer["command"]
+        if isinstance(command, list):  # Stored key files may name the example signer by its former path.
+            command = [_EXAMPLE_SIGNER if word == "p2pledger.signers.example" else word for word in command]
+        key = ExternalSigner(command, public_key, timeout_s=signer["timeout_s"], directory=directory)
     else:
         place = values["pkcs11"]
         token = Pkcs11Token(place["module"], place["token"])
@@ -77,6 +78,3 @@ def _load_external_key(values: Mapping[str, Any], path: Path, public_key: bytes)
         key = Pkcs11Key(token, place["label"], public_key, timeout_s=place["timeout_s"], key_file=path)
     key.session_key_file = path.absolute().with_name(SESSION_KEY_FILE)  # It counts only if this key has signed it.
     return key
-
-
-add_released_names(__name__)

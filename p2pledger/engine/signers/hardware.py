@@ -10,7 +10,6 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.signers import pins
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.errors import InvalidInput, SignerFailed
@@ -157,6 +156,3 @@ class Pkcs11Key(ExternalSigner):
 def _require_text(text: object, what: str, max_bytes: int = _MAX_LABEL_BYTES) -> None:
     if not (isinstance(text, str) and text.isprintable() and 0 < len(text.encode()) <= max_bytes):
         raise InvalidInput(f"{what} must be printable text of 1 to {max_bytes:,} bytes", code="usage")
-
-
-add_released_names(__name__)

@@ -12,12 +12,9 @@ from getpass import getpass
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.signers.retired import current_path
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.text.saved_text import decode_text
-
-__all__ = ["from_file"]
 
 PASSPHRASE_VARIABLE: Final = "P2PLEDGER_PASSPHRASE"
 PASSPHRASE_FILE_VARIABLE: Final = "P2PLEDGER_PASSPHRASE_FILE"
@@ -85,6 +82,3 @@ def prompt_new_passphrase(key_file: Path) -> str:
 def passphrase_for_new_key(key_file: Path) -> str:
     """Return the passphrase for a new key, from the environment or a prompt."""
     return passphrase_from_environment(key_file) or prompt_new_passphrase(key_file)
-
-
-add_released_names(__name__)

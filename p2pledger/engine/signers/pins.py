@@ -21,7 +21,6 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE, allow_keyboard_interrupt, from_file
 from p2pledger.primitives.errors import BadConfiguration, SignerFailed
 
@@ -124,6 +123,3 @@ def _wait_for_lock(descriptor: int, until_s: float) -> None:
             return
         time.sleep(0.02)
     raise SignerFailed("another process is still logging in to a token", hint="Try again", code="signer_timeout")
-
-
-add_released_names(__name__)

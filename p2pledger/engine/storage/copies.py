@@ -7,14 +7,11 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.batch_files import batch_of_row
 from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection, is_present, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, RECEIPTS, Column, Table
-
-__all__ = ["copy_database"]
 
 
 def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = lambda: None) -> None:
@@ -82,6 +79,3 @@ def reassign_store(directory: Path, network_id: bytes, new_key: bytes) -> None:
     with closing(Connection(directory, VOTES_LOG, create=True)) as votes:
         votes.create_tables({"network_id": network_id, "node_key": new_key, "may_vote": b"\x01"})
     sync_directory(directory)
-
-
-add_released_names(__name__)

@@ -17,15 +17,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.errors import StorageFailed, UnknownFormat, WrongStore
-from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.files import VOTES_FILE
 from p2pledger.engine.storage.tables import (
     CHAIN_FILE,
     CHAIN_INDEXES,
     CHAIN_TABLES,
     META,
-    VOTES_FILE,
     VOTES_TABLES,
     Column,
     Table,
@@ -33,8 +31,6 @@ from p2pledger.engine.storage.tables import (
 )
 from p2pledger.engine.storage.wal import cut_wal, inspect_wal
 from p2pledger.primitives.errors import P2PLedgerError
-
-__all__ = ["FORMAT_VERSION", "PRUNED_FORMAT", "Connection", "FileKind", "is_present", "sync_directory"]
 
 FORMAT_VERSION: Final = 1
 PRUNED_FORMAT: Final = 2
@@ -415,6 +411,3 @@ def check_wal(directory: Path, kind: FileKind) -> str | None:
             f"({tail.lost_frames} pages after page {tail.committed_frames} of its log)"
         )
     return None
-
-
-add_released_names(__name__)

@@ -15,8 +15,6 @@ from __future__ import annotations
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError
 
-__all__ = ["DamagedStore", "DirectoryInUse", "SnapshotFailed", "StorageFailed", "UnknownFormat", "WrongStore"]
-
 
 class DirectoryInUse(InvalidInput):
     """Another process holds the directory; the sentence names it."""

@@ -25,8 +25,6 @@ from p2pledger.engine.interruption import defer_interruption
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 
-__all__ = ["remove_durably", "sync_directory", "write_durably"]
-
 BATCH_FILE_PREFIX: Final = "chain.db-batches-"
 VOTES_FILE: Final = "votes.db"
 """A node's database of votes. Clients need the name to mark a directory as the original."""

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.batch_files import read_batch
 from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.database import CHAIN, Connection
@@ -18,8 +17,6 @@ from p2pledger.engine.storage.pruning import read_meta_number
 from p2pledger.engine.storage.record_log import untransferred_entries
 from p2pledger.engine.storage.tables import BLOCKS, CERTIFICATES, FINALS, validator_proof_key
 from p2pledger.primitives.responses.storage import Pruned
-
-__all__: list[str] = []
 
 
 class FinalBlockReader:
@@ -113,6 +110,3 @@ class FinalBlockReader:
         except (DamagedStore, StorageFailed):
             report_damage(self._directory, item)
             raise
-
-
-add_released_names(__name__)

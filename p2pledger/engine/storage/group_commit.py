@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.batch_files import BatchReference, list_in_meta
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.digest_filter import DigestFilter
@@ -47,8 +46,6 @@ from p2pledger.primitives.chain.records import (
     VoteRecord,
 )
 from p2pledger.primitives.chain.votes import VoteKind
-
-__all__ = ["GroupWriter"]
 
 _Row = tuple[Column, ...]
 _PROVISIONAL_KINDS: Final = (int(VoteKind.NOTARISE), int(VoteKind.NULLIFY))
@@ -259,6 +256,3 @@ class GroupWriter:
         self._open_blocks = {name: row for name, row in self._open_blocks.items() if row[2] >= below}
         # Finalisations stay, also those whose block has not arrived: it is final, only not known here yet.
         chain.run("DELETE FROM certificates WHERE kind IN (?, ?) AND view < ?", (*_PROVISIONAL_KINDS, below))
-
-
-add_released_names(__name__)

@@ -14,8 +14,6 @@ from pathlib import Path
 
 from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
 
-__all__ = ["DirectoryLock"]
-
 LOCK_FILE = "lock"
 _UNWRITABLE = (errno.EROFS, errno.EACCES, errno.EPERM)
 

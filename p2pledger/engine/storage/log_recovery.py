@@ -23,7 +23,7 @@ from typing import NamedTuple
 from p2pledger.engine import system
 from p2pledger.engine.storage.database import CHAIN, LOGGING_FORMAT, Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.files import remove_durably
+from p2pledger.engine.storage.files import VOTES_FILE, remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, without_superseded, write_votes
 from p2pledger.engine.storage.newest_votes import NEWEST_VOTES_FILE, lacks_listed_votes
 from p2pledger.engine.storage.pruning import clear_logging_format
@@ -35,7 +35,7 @@ from p2pledger.engine.storage.record_log import (
     open_log_reader,
     untransferred_entries,
 )
-from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, VOTES_FILE
+from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE
 from p2pledger.primitives.chain.records import DeletionRecord, FinalRecord, ReceiptsRecord, VoteRecord
 
 

@@ -15,10 +15,10 @@ from typing import Final
 
 from p2pledger.engine.storage.database import CHAIN, Connection, remove_orphan_wal, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.files import VOTES_FILE, sync_directory
 from p2pledger.engine.storage.newest_votes import NewestVotes
 from p2pledger.engine.storage.record_log import Cursor
-from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, META, VOTES_FILE
+from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, META
 from p2pledger.primitives.errors import P2PLedgerError
 
 _WATCHED_FILES: Final = (VOTES_FILE, CHAIN_FILE, f"{VOTES_FILE}-wal", f"{CHAIN_FILE}-wal", LOG_FILE)

@@ -16,7 +16,8 @@ from typing import Final
 from zlib import crc32
 
 from p2pledger.engine.storage.database import Connection, translate_errors
-from p2pledger.engine.storage.tables import VOTES, VOTES_FILE, to_u64
+from p2pledger.engine.storage.files import VOTES_FILE
+from p2pledger.engine.storage.tables import VOTES, to_u64
 from p2pledger.primitives.chain.records import VoteRecord
 
 NEWEST_VOTES_FILE: Final = f"{VOTES_FILE}-newest"

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.database import FORMAT_VERSION, PRUNED_FORMAT, Connection
 from p2pledger.engine.storage.scratch import missing_mib
 from p2pledger.engine.storage.tables import (
@@ -31,8 +30,6 @@ from p2pledger.engine.storage.verify import verify_block_row
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.chain.votes import VoteKind
-
-__all__ = ["allow_shrinking", "delete_batch", "delete_blocks", "delete_votes", "set_anchor"]
 
 _SLICE_BLOCKS: Final = 64
 _SLICE_BYTES: Final = 2 * 1_048_576
@@ -154,6 +151,3 @@ def allow_shrinking(file: Connection) -> None:
         file.run(f"PRAGMA auto_vacuum = {_INCREMENTAL_VACUUM}")
         file.run("VACUUM")
     file.truncate_wal()
-
-
-add_released_names(__name__)

@@ -24,7 +24,7 @@ from p2pledger.engine.storage.batch_files import list_batch_files, scan_batch_fi
 from p2pledger.engine.storage.damaged_rows import REBUILD_FILE, request_rebuild
 from p2pledger.engine.storage.database import BATCH_FILES_FORMAT, CHAIN, Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory, write_durably
+from p2pledger.engine.storage.files import VOTES_FILE, remove_durably, set_aside, sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import (
@@ -37,7 +37,6 @@ from p2pledger.engine.storage.tables import (
     OPEN_BATCHES,
     OPEN_BLOCKS,
     PROVED_EPOCH_KEY,
-    VOTES_FILE,
     Column,
     Table,
     to_u64,

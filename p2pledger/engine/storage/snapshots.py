@@ -28,8 +28,6 @@ from p2pledger.engine import system
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed, UnknownFormat, WrongStore
 from p2pledger.engine.storage.files import sync_directory
 
-__all__ = ["MAX_CHUNK_BYTES", "Snapshot", "Snapshots", "chunk_at"]
-
 MAX_CHUNK_BYTES: Final = 64 * 1024 * 1024
 """The largest chunk. It bounds a reader's allocation for a length read from the file."""
 _MAGIC: Final = b"p2plsnap"

@@ -36,7 +36,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage import damaged_rows, pruning
 from p2pledger.engine.storage.batch_files import find_lost_files, link_batch_files, list_batch_files, read_batch
 from p2pledger.engine.storage.database import (
@@ -50,7 +49,7 @@ from p2pledger.engine.storage.database import (
     translate_errors,
 )
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory
+from p2pledger.engine.storage.files import VOTES_FILE, remove_durably, set_aside, sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import inspect_log, recover_log
 from p2pledger.engine.storage.lost_files import restore_rescued_chain
@@ -69,7 +68,6 @@ from p2pledger.engine.storage.tables import (
     PROVED_EPOCH_KEY,
     RECEIPTS,
     VOTES,
-    VOTES_FILE,
     Column,
     Table,
     damage_error,
@@ -93,8 +91,6 @@ from p2pledger.primitives.chain.records import (
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
-
-__all__ = ["Store", "StoredBlock", "newest_block_of", "verify_directory"]
 
 _OPEN_CHECK_BLOCKS: Final = 16
 """The number of newest final blocks whose rows are read when the store is opened."""
@@ -943,6 +939,3 @@ def _verify_file(directory: Path, kind: FileKind) -> Iterator[Finding]:
                 yield Finding(LOG_FILE, "", "damaged", f"{error.why}. {error.hint}")
     finally:
         connection.close()
-
-
-add_released_names(__name__)

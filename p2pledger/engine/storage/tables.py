@@ -23,30 +23,8 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import VOTES_FILE
-
-__all__ = [
-    "BATCHES",
-    "BLOCKS",
-    "CERTIFICATES",
-    "CHAIN_FILE",
-    "CHAIN_TABLES",
-    "FINALS",
-    "META",
-    "OPEN_BATCHES",
-    "OPEN_BLOCKS",
-    "RECEIPTS",
-    "VOTES",
-    "VOTES_FILE",
-    "VOTES_TABLES",
-    "Column",
-    "Table",
-    "from_u64",
-    "row_name",
-    "to_u64",
-]
 
 Column = Any
 """A column's value: int, str or bytes."""
@@ -230,6 +208,3 @@ VOTES: Final = _define_table(
 CHAIN_TABLES: Final = (META, BATCHES, BLOCKS, CERTIFICATES, FINALS, RECEIPTS, OPEN_BATCHES, OPEN_BLOCKS)
 VOTES_TABLES: Final = (META, VOTES)
 CHAIN_INDEXES: Final = ("CREATE INDEX certificates_by_block ON certificates (block, kind)",)
-
-
-add_released_names(__name__)

@@ -11,7 +11,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.batch_files import find_entry_damage
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
@@ -30,8 +29,6 @@ from p2pledger.engine.storage.tables import (
 )
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["Finding", "findings_of"]
 
 _CHUNK_ROWS: Final = 64
 """The number of rows read at once. It is small because a batch may have 256 KiB, and writers wait meanwhile."""
@@ -187,6 +184,3 @@ def _chain_findings(connection: Connection) -> Iterator[Finding]:
     for table, noun, what, sql in strays:
         for [key] in connection.rows(sql):
             yield Finding(CHAIN_FILE, table, f"{noun} {row_name([key])}", what)
-
-
-add_released_names(__name__)

@@ -28,8 +28,6 @@ from typing import Final
 
 from p2pledger.engine import system
 
-__all__ = ["WalTail", "inspect_wal"]
-
 _HEADER: Final = struct.Struct(">IIIIIIII")
 _FRAME: Final = struct.Struct(">IIIIII")
 _MAGIC: Final = 0x377F0682

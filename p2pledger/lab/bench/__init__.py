@@ -1,8 +1,1 @@
 """The benchmarks of ``p2pledger bench``."""
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

@@ -13,18 +13,17 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
-
-__all__ = ["START_MS", "Chain"]
+from p2pledger.primitives.schema.forms import Operation
 
 START_MS: Final = 1_772_409_600_000
 _LIMITS: Final = core.Limits(100_000, 256, 16, 65_536, 100_000)

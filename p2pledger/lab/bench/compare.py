@@ -22,8 +22,6 @@ from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.load.market_flow import INVESTORS
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
-__all__ = ["Change", "Difference", "changes", "compare"]
-
 _Row = dict[str, Any]
 
 

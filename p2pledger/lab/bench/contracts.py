@@ -10,8 +10,6 @@ from typing import Final
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.contracts.types import contract_of
 
-__all__ = ["KINDS", "Projected", "measure"]
-
 YEARS: Final = 30
 
 

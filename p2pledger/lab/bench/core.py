@@ -30,10 +30,9 @@ import msgpack
 from p2pledger import core
 from p2pledger.client.confidential.proofs import HalfAmountWitness, encrypt, prove_range, prove_validity
 from p2pledger.engine import system
-from p2pledger.lab.bench.machine import commit_of, cpu_model
+from p2pledger.engine.system import cpu_model
+from p2pledger.lab.bench.machine import commit_of
 from p2pledger.lab.bench.market import Market
-
-__all__ = ["SECTIONS", "Environment", "Figure", "Timing", "describe", "measure"]
 
 NETWORK: Final = b"bench-nw"
 LIMITS: Final = core.Limits(100_000, 64, 16, 65_536, 200_000)

@@ -22,8 +22,6 @@ from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.dates import DAY_MS
 
-__all__ = ["Phase", "measure", "phase_of"]
-
 _UNITS: Final = 1_000
 _BOND, _CASH = asset_id("DE0005140008@CSDC"), asset_id("CNY@ICBC")
 _NAMES: Final = {"csdc": ("depository", "issuer"), "icbc": ("bank",), "broker": ("broker",), "dealer": ("broker",)}

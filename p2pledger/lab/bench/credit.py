@@ -18,8 +18,6 @@ from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import asset_id, genesis_account_id
 
-__all__ = ["CreditDesk"]
-
 
 class CreditDesk(VenueDesk):
     """Runs the workload *credit*: sets credit limits, signs trades, and checks that settling freed the limits."""

@@ -28,15 +28,13 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from p2pledger.client.access.consortium import suggest_name
 from p2pledger.lab.bench.application_workload import application_of, script_for
 from p2pledger.lab.bench.user_modules import load_module
 from p2pledger.lab.load.tape import tape_files
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-
-__all__ = ["trades_of"]
+from p2pledger.primitives.names import suggest_name
 
 _HINT: Final = "It takes (world, random generator) and yields p2pledger.lab.load.trades.Trade.plain(...)"
 Script: TypeAlias = Callable[[Setup], AsyncGenerator[Request, None]]

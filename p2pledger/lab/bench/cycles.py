@@ -16,15 +16,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.lab.bench.chain import START_MS, Chain
 from p2pledger.lab.bench.coupon import Phase, phase_of
 from p2pledger.market.features.netting import cycles
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, is_valid_isin
-from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["measure"]
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 _CASH: Final = asset_id("CNY@ICBC")
 _VENUE, _DEPOSITORY, _BANK = (genesis_account_id(name) for name in ("venue", "csdc", "icbc"))

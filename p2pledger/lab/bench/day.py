@@ -32,17 +32,16 @@ from p2pledger.oversight.reports.liquidity import (
     funding_for,
     nets_of,
 )
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation
+from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Origin, Settle
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
-from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["Cost", "Day", "measure"]
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 _VENUE, _DEPOSITORY, _BANK = (genesis_account_id(name) for name in ("venue", "csdc", "icbc"))
 _MARKET: Final = "TAPE"

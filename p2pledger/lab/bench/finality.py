@@ -34,8 +34,6 @@ from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, merge_histogra
 from p2pledger.lab.bench.workloads import MARKET
 from p2pledger.lab.load.market_flow import MIX, TWO_SIDED
 
-__all__ = ["COLUMNS", "Settings", "measure_finality", "rows_of"]
-
 COLUMNS: Final = (
     "offered_per_s", "committed_per_s", "arrivals", *PERCENTILES, "committed", "rejected", "timed_out", "unfinished",
     "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults", "cpu_per_block_ms",

@@ -23,8 +23,6 @@ from p2pledger.lab.bench.statistics import slope_bound
 from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, percentile_columns
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["COLUMNS", "DEFAULT_LOADS", "Settings", "measure_gossip", "rows_of"]
-
 DEFAULT_LOADS: Final = ("1000@200", "1000@1000", "100000@60", "4000000@0.5", "1000@burst:200,1000")
 COLUMNS: Final = (
     "size_bytes", "nodes", "degree", "arrivals", "offered_per_s", "delivered_per_s", "delivered_share", *PERCENTILES,

@@ -27,10 +27,12 @@ import trio.lowlevel
 
 from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import VALIDATOR, Disconnect, Event, Send
+from p2pledger.engine.network.effects import Disconnect, Send
+from p2pledger.engine.network.events import VALIDATOR, Event
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.engine.network.topology import NodeLinks, Topology
-from p2pledger.engine.network.transport import LocalIdentity, Sessions
+from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.lab.bench.progress import Progress
@@ -39,8 +41,6 @@ from p2pledger.lab.load.generator import percentile
 from p2pledger.primitives.chain.messages import MAX_PAYLOAD_BYTES
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["SpreadPlan", "SpreadRun", "run_spread"]
 
 _NUMBER_BYTES: Final = 8
 _CONNECT_WITHIN_S: Final = 60.0

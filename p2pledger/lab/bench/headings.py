@@ -9,8 +9,6 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final
 
-__all__ = ["TEXTS", "cell_text", "figure_text", "heading", "interval_text", "telling_columns"]
-
 _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
     {
         "asked": "asked for again",

@@ -20,8 +20,6 @@ from typing import Final, Self
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["Histogram", "bucket_of", "ceiling_of"]
-
 _EXACT: Final = 2_048
 _HALF: Final = _EXACT // 2
 _MOST_BYTES: Final = 16_777_216

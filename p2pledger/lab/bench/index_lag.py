@@ -8,9 +8,10 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.index import IndexClient, connect_index
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.index import IndexClient, connect_index
 from p2pledger.engine import system
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.blocks import Block
 
 _SAMPLE_S: Final = 0.25

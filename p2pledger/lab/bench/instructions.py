@@ -19,7 +19,7 @@ from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.workloads import BROKERS
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade, World
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.instructions import (
     AddLegs,
@@ -32,8 +32,7 @@ from p2pledger.primitives.market.instructions import (
     terms_digest,
 )
 from p2pledger.primitives.names import asset_id, genesis_account_id
-
-__all__ = ["LEGS", "ThousandLegs"]
+from p2pledger.primitives.schema.forms import Operation
 
 LEGS: Final = 1_000
 _PART: Final = 500

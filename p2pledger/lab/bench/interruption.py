@@ -6,8 +6,7 @@ import sys
 from collections.abc import Callable
 from typing import NoReturn
 
-from p2pledger.engine.interruption import discard_stalled_output
-from p2pledger.engine.interruption import interrupt_on_sigterm as interrupt_on_sigterm
+from p2pledger.engine.interruption import discard_stalled_output, interrupt_on_sigterm
 
 
 def run_script(main: Callable[[], int | None]) -> NoReturn:

@@ -32,16 +32,14 @@ import trio
 
 from p2pledger.engine import system
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import VALIDATOR, Event, Identity, Received, SessionOpened
+from p2pledger.engine.network.events import VALIDATOR, Event, Identity, Received, SessionOpened
 from p2pledger.engine.network.frames import HEADER_BYTES
 from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.topology import NodeLinks, Topology
-from p2pledger.engine.network.transport import Sessions
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.network.transport.sessions import Sessions
+from p2pledger.engine.server.hosting.children import module_command
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["MANIFEST", "TOLERANCE", "DelayFigure", "KernelFigure", "RateFigure", "Report", "kernel_figures", "measure"]
 
 MANIFEST: Final = """\
 [network]

@@ -26,9 +26,11 @@ import trio
 
 from p2pledger.client.access.development import block_ms
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import CannotConnect, Client, RequestFailed
-from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.preparing.names import rows_of_kind
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.lab.bench.custom_workload import Script, script_of
 from p2pledger.lab.bench.finality import Settings, finish, rows_of
 from p2pledger.lab.bench.machine import describe_machine

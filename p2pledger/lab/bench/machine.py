@@ -11,12 +11,10 @@ from typing import Final
 
 from p2pledger import __version__, core
 from p2pledger.engine import system
-from p2pledger.engine.server.resources import processor_count, read_memory
+from p2pledger.engine.server.loop.resources import processor_count, read_memory
 from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.primitives.errors import InvalidInput
-
-__all__ = ["Machine", "commit_of", "cpu_model", "describe_machine", "fsync_histogram"]
 
 _BUSY_SHARE: Final = 0.25
 _FSYNCS: Final = 200

@@ -23,12 +23,12 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
@@ -37,9 +37,8 @@ from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["Market", "Mix"]
 
 _START_MS: Final = 1_772_409_600_000
 _HOLDERS: Final = 256

@@ -20,7 +20,7 @@ import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.names import fetch_rows
+from p2pledger.client.api.preparing.names import fetch_rows
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import carry_out, issuers_of
 from p2pledger.lab.bench.netting import NettingDesk
@@ -46,7 +46,7 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import World
 from p2pledger.market.features.repo.rows import RepoRow, RepoStatus
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement
-from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer, decode_scanned
+from p2pledger.primitives.chain.transactions import Issue, Transfer, decode_scanned
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market import orders as regulatory
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
@@ -57,6 +57,7 @@ from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterA
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo
 from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import read_rate
 
 REGULATORS: Final = (MemberPlan("REGULATOR", ("regulator",)), MemberPlan("COURT", ("regulator",)))

@@ -24,8 +24,6 @@ from p2pledger.market.features.netting.cycles import CycleRow, cycle_id
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.netting import CloseCycle, NettingMode, SetNetting
 
-__all__ = ["NettingDesk"]
-
 _OPEN_S: Final = 1.0
 _POLL_S: Final = 0.1
 

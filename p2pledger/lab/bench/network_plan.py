@@ -14,11 +14,11 @@ from p2pledger.client.access.consortium import load_genesis, validator_names
 from p2pledger.client.access.founding import FoundingFile
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import CannotConnect
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.directory.config import NETWORK_FILE, manifest_text
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms
 from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.primitives.chain.genesis import Genesis

@@ -10,8 +10,8 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final
 
-from p2pledger.client.api.block_contents import fetch_transactions
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.block_contents import fetch_transactions
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.bench.venue import VENUE, VENUE_ACCOUNT, VenueDesk
 from p2pledger.lab.load.books import Books
@@ -19,9 +19,9 @@ from p2pledger.lab.load.order_flow import LOT, TICK, OrderFlow, Recount
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.market.features.exchange.rows import BookRow, Ticker
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, SetBook, Side, book_id
 from p2pledger.primitives.names import asset_id, genesis_account_id
+from p2pledger.primitives.schema.forms import Operation
 
 _MAX_OPENING_ORDERS: Final = 20_000
 NO_TRADE: Final = Trade.plain("", "", "", 0, "", price=0)

@@ -18,8 +18,8 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.consortium import DEPOSITORIES
-from p2pledger.client.api.bundling import Unsigned, sign_transactions
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.sending.bundling import Unsigned, sign_transactions
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.bench.progress import Progress
@@ -29,7 +29,7 @@ from p2pledger.lab.load.generator import Ended
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.transactions import Open, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Open, Transaction, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.instructions import Leg
@@ -44,6 +44,7 @@ from p2pledger.primitives.market.parties import (
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 
 SIDES: Final = 2
 """The transactions of one trade."""

@@ -13,8 +13,6 @@ from html import escape
 from math import ceil, floor, log10
 from typing import Final
 
-__all__ = ["Line", "apart", "plot"]
-
 _WIDTH: Final = 720
 _HEIGHT: Final = 320
 _LEFT, _TOP, _BOTTOM = 64, 16, 44

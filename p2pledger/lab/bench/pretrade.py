@@ -22,8 +22,6 @@ from p2pledger.lab.load.trades import World
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.credit import MAX_CHECKS
 
-__all__ = ["Checker"]
-
 _DIFFERENT_CALLS: Final = 16
 _TOO_MUCH: Final = 2**63
 _Columns = tuple[list[bytes], list[bytes], list[int]]

@@ -12,8 +12,6 @@ from contextlib import contextmanager
 
 from p2pledger.engine import system
 
-__all__ = ["ahead_of_others", "may_run_ahead"]
-
 
 @contextmanager
 def ahead_of_others() -> Iterator[bool]:

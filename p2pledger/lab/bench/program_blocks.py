@@ -18,13 +18,14 @@ from p2pledger.lab.bench.chain import START_MS, Chain
 from p2pledger.lab.bench.slow_programs import LARGE_CODE, PRICE_NAME, creation_code, slow_deployments, slow_programs
 from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
 from p2pledger.market.gas import GAS_PER_MS
-from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction, Transfer
+from p2pledger.primitives.chain.parameters import MAX_GAS, Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, SignedTransaction, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_GAS, Allowance, CallProgram, DeployProgram
+from p2pledger.primitives.market.programs import MAX_ALLOWANCES, Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 BUDGET_GAS: Final = GAS_PER_MS * Parameters().view_timeout_ms

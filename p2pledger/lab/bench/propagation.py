@@ -26,8 +26,6 @@ from p2pledger.engine.node.effects import Stage
 from p2pledger.lab.bench.statistics import Line, quantile_line
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["CLOCKS", "SHARES", "BlockTimes", "Fit", "block_times", "distinct_shares", "fit_times", "stale_share"]
-
 SHARES: Final = (50, 67, 90, 100)
 """Shares of the voting weight, in per cent; 67 stands for a quorum: more than two thirds."""
 CLOCKS: Final = ("data", "voted", "final", "executed")

@@ -27,8 +27,6 @@ from p2pledger.lab.bench.tally import interval_s
 from p2pledger.lab.bench.year.summary import year_plots
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["PLOTS", "page", "write_report"]
-
 _MOST_COLUMNS: Final = 10
 """The most columns that fit on a page."""
 _SENTENCES: Final = ("faults", "why")

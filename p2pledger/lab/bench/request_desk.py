@@ -19,15 +19,16 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.api.ledger import FieldInput, Ledger
-from p2pledger.client.api.signing import keys_for
-from p2pledger.client.api.submissions import split_into_messages
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.ledger_base import FieldInput
+from p2pledger.client.api.sending.signing import keys_for
+from p2pledger.client.api.sending.submissions import split_into_messages
 from p2pledger.lab.bench.custom_workload import Script, user_code
 from p2pledger.lab.bench.order_desk import NO_TRADE
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.workload import Request, Setup
-from p2pledger.primitives.chain.transactions import Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.codec import decode_trusted, encode, encode_trusted
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.hashing import TRANSACTION_SIGN_TAG, TRANSACTION_TAG, tagged_hash
@@ -36,7 +37,7 @@ from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import parse_scalar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.forms import Operation, operation_name
 
 _GROUP: Final = 1_024
 _TASKS: Final = 128

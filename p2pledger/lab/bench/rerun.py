@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from p2pledger.lab.bench import capacity, finality, gossip, storage, tune
+from p2pledger.lab.bench.capacity.settings import Settings
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.size.question import Question
@@ -14,8 +15,6 @@ from p2pledger.lab.bench.size.run import size_network
 from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.bench.year.run import measure_year
 from p2pledger.primitives.errors import InvalidInput
-
-__all__ = ["run_again"]
 
 
 def run_again(before: Results, folder: Path, progress: Progress) -> Results:
@@ -34,7 +33,7 @@ def run_again(before: Results, folder: Path, progress: Progress) -> Results:
             case "gossip":
                 measure = partial(gossip.measure_gossip, gossip.Settings.of(before.arguments))
             case "capacity":
-                measure = partial(capacity.measure_capacity, capacity.Settings.of(before.arguments))
+                measure = partial(capacity.measure_capacity, Settings.of(before.arguments))
             case "storage":
                 measure = partial(storage.measure_storage, storage.Settings.of(before.arguments))
             case "size":

@@ -26,8 +26,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.csv_writer import compact_csv
 from p2pledger.primitives.text.saved_text import parse_json_file
 
-__all__ = ["SCHEMA", "Results"]
-
 SCHEMA: Final = "p2pledger.bench.results/1"
 _MANIFEST: Final = "manifest.json"
 _RUNS: Final = "runs"

@@ -12,14 +12,12 @@ from contextlib import suppress
 from threading import Event, Timer
 from typing import Any, Final
 
-from p2pledger.engine.server.children import module_command, start_child
+from p2pledger.engine.server.hosting.children import module_command, start_child
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.primitives.errors import P2PLedgerError
 
-__all__ = ["fresh_run"]
-
 _END_WITHIN_S: Final = 30.0
-_WORKER: Final = (sys.executable, "-m", "p2pledger.bench.worker")
+_WORKER: Final = (sys.executable, "-m", "p2pledger.lab.bench.worker")
 
 
 def fresh_run(

@@ -32,7 +32,7 @@ from p2pledger.client.access.consortium import BANK, DEPOSITORIES, node_director
 from p2pledger.client.access.development import development_parameters, finality_s, widen_replay_window, with_overrides
 from p2pledger.client.access.directory import usage_of
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.processes import NodeFailed
+from p2pledger.cluster.node import NodeFailed
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.tracing import Timelines
@@ -95,8 +95,6 @@ from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS, Paramete
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import genesis_account_id, suggest_name
 from p2pledger.services.web.launcher import require_installed
-
-__all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
 
 _Task = Callable[..., Awaitable[None]]
 _Desk = CreditDesk | NettingDesk | ProgramDesk

@@ -8,7 +8,8 @@ from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.lab.bench.assembler import assemble
-from p2pledger.primitives.market.programs import MAX_CODE_BYTES, MAX_GAS, address_of
+from p2pledger.primitives.chain.parameters import MAX_GAS
+from p2pledger.primitives.market.programs import MAX_CODE_BYTES, address_of
 
 PRICE_NAME: Final = "SHIBOR"
 

@@ -20,8 +20,6 @@ from typing import Final, TypeVar
 
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["Interval", "Line", "bootstrap", "failure_bound", "least_squares", "quantile_line", "slope_bound"]
-
 Run = TypeVar("Run")
 
 _DRAWS: Final = 2_000

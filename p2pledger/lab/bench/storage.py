@@ -25,7 +25,7 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.directory.config import NETWORK_FILE, load_config, write_config
 from p2pledger.engine.server.disk_usage import bytes_on_disk
-from p2pledger.engine.server.pruning import prune_directory
+from p2pledger.engine.server.store.pruning import prune_directory
 from p2pledger.lab.bench.machine import describe_machine, require_memory
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
@@ -37,8 +37,6 @@ from p2pledger.lab.load.orders import OrderDesk
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import reason_message
-
-__all__ = ["Settings", "StoragePlan", "measure_storage", "rows_of", "run_storage"]
 
 _AT_ONCE: Final = 1_000
 _WITHIN_S: Final = 300.0

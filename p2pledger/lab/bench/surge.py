@@ -27,8 +27,6 @@ from p2pledger.lab.load.orders import OrderDesk
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["Phase", "Surge", "measure"]
-
 _VALIDATORS: Final = 4
 _FACTOR: Final = 4
 _INTERVAL_MS: Final = 200

@@ -10,8 +10,6 @@ from typing import Any, Final
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.statistics import bootstrap
 
-__all__ = ["PERCENTILES", "histogram_of", "percentile_columns"]
-
 PERCENTILES: Final = ("p50_ms", "p99_ms", "p50_low_ms", "p50_high_ms", "p99_low_ms", "p99_high_ms")
 _DRAWS: Final = 500
 

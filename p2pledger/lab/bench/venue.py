@@ -11,13 +11,13 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import carry_out, keeper_of
 from p2pledger.lab.load.trades import Trade, World
-from p2pledger.primitives.chain.transactions import Operation, Transaction
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.names import asset_id, genesis_account_id
-
-__all__ = ["CALENDAR", "VENUE", "VENUE_ACCOUNT", "WITHIN_S", "VenueDesk"]
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import NO_OFFSET
 
 VENUE: Final = MemberPlan("EXCHANGE", ("venue",))
 """The member that these workloads add to their cluster."""

@@ -16,12 +16,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from p2pledger.lab.bench.interruption import interrupt_on_sigterm
+from p2pledger.engine.interruption import interrupt_on_sigterm
 
 if TYPE_CHECKING:
     from p2pledger.lab.bench.progress import Progress
 
-__all__ = ["main"]
 
 _reports = sys.__stdout__
 

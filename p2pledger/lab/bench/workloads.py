@@ -27,18 +27,15 @@ from itertools import cycle, islice
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.access.consortium import suggest_name
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.lab.bench.custom_workload import trades_of
 from p2pledger.lab.load.tape import tape_source
 from p2pledger.lab.load.trades import Instrument, Trade, TradeSource, World, generated_world
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_id, is_valid_isin
+from p2pledger.primitives.names import asset_id, is_valid_isin, suggest_name
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
 from p2pledger.primitives.text.saved_tables import Line, Table
 from p2pledger.primitives.text.saved_text import decode_text
-
-__all__ = ["BROKERS", "CREDIT", "NETTING", "ORDERS", "PROGRAMS", "THOUSAND_LEG", "WORKLOADS", "workload"]
 
 BROKERS: Final = tuple(f"broker-{i + 1}" for i in range(16))
 CREDIT: Final = "credit"

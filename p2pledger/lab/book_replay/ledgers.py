@@ -25,13 +25,14 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.parameters import limits_of
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import ExecutionKind
 from p2pledger.primitives.responses.trading import BookDepth
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 

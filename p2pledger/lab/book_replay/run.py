@@ -14,7 +14,7 @@ from typing import Final
 
 from p2pledger.lab.book_replay.files import Row
 from p2pledger.lab.book_replay.ledgers import TRADERS, VENUE, OrderEvent, ReplayLedger, new_ledger
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation
+from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.deferred import dataclass
@@ -34,6 +34,7 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, object_id
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.trading import BookDepth
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 from p2pledger.primitives.text.rates import NO_RATE

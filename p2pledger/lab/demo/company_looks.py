@@ -8,8 +8,8 @@ from decimal import Decimal
 from functools import partial
 from typing import Final, get_type_hints
 
-from p2pledger.client.api.cap_table import fetch_cap_table
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.cap_table import fetch_cap_table
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View, texts_of
 from p2pledger.primitives.decimals import EXACT

@@ -14,8 +14,9 @@ import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.remote import open_wallet
-from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.ledger import Ledger, find_payer_and_keys
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.ledger_base import find_payer_and_keys
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.confidential.disclosing import write_opening
 from p2pledger.client.confidential.opening import check_opening
 from p2pledger.client.confidential.oversight import next_pool_key, read_register

@@ -9,8 +9,6 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.lab.demo.live import EXPLORER, View
 from p2pledger.services.web.launcher import explorer_beside
 
-__all__ = ["explored"]
-
 
 @asynccontextmanager
 async def explored(cluster: Cluster, view: View, *, is_wanted: bool) -> AsyncIterator[None]:

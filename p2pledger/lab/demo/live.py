@@ -8,8 +8,6 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Protocol, TextIO
 
-__all__ = ["EXPLORER", "LiveView", "NodeView", "PlainView", "Snapshot", "View", "view_for"]
-
 EXPLORER = "explorer: "
 """The prefix of the message with the explorer's address, which the live display keeps on screen."""
 

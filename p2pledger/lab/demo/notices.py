@@ -8,10 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.client.api.client import ProgressUpdate
+from p2pledger.client.api.outcomes import ProgressUpdate
 from p2pledger.primitives.chain.messages import ProgressStatus
-
-__all__ = ["Notices"]
 
 _FINDINGS: Final = 10
 """The most violations that are kept."""

@@ -11,11 +11,9 @@ from dataclasses import dataclass
 
 import trio
 
-from p2pledger.client.api.client import ForkLine, HeadAnswer
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.demo.live import View
-
-__all__ = ["Half", "Partition", "cut_and_heal"]
+from p2pledger.primitives.responses.queries import ForkLine, HeadAnswer
 
 _MEET_WITHIN_S = 30.0
 _ASK_AGAIN_S = 0.1

@@ -21,18 +21,18 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.access.consortium import suggest_name
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.access.remote import decimals_of
-from p2pledger.client.api.amendments import build_amendment
-from p2pledger.client.api.book_names import with_trading_fields
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.confirmed_terms import with_confirmed_terms
-from p2pledger.client.api.expected_terms import with_expected_terms
-from p2pledger.client.api.subscribing import convert_quantities
-from p2pledger.client.api.zones import OPERATION_WITH_ZONE, with_offsets
+from p2pledger.client.api.checks.confirmed_terms import with_confirmed_terms
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.preparing.amendments import build_amendment
+from p2pledger.client.api.preparing.book_names import with_trading_fields
+from p2pledger.client.api.preparing.expected_terms import with_expected_terms
+from p2pledger.client.api.preparing.subscribing import convert_quantities
+from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE, with_offsets
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proofs import fetch_holding_proof
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.lab.demo.company_looks import COMPANY_LOOKS
 from p2pledger.lab.demo.explorer import explored
 from p2pledger.lab.demo.live import View
@@ -44,21 +44,21 @@ from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import AddLegs, Instruct, legs_digest
-from p2pledger.primitives.names import asset_id, asset_text, genesis_account_id, match_known_name, opened_account_id
-from p2pledger.primitives.notation.operations import (
-    OPERATIONS_BY_NAME,
-    Names,
-    is_optional_field,
-    operation_kind,
-    parse_operation,
-    referenced_assets,
+from p2pledger.primitives.names import (
+    asset_id,
+    asset_text,
+    genesis_account_id,
+    match_known_name,
+    opened_account_id,
+    suggest_name,
 )
+from p2pledger.primitives.notation.operations import is_optional_field, referenced_assets
+from p2pledger.primitives.notation.parser import parse_operation
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME, Names, operation_kind
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message, refusing_rule_name
 from p2pledger.primitives.schema.amendments import stated_fields
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.primitives.text.amounts import amount_text, parse_amount, parse_explicit_amount
-
-__all__ = ["PlayReport", "StepReport", "operation_fields", "play", "played"]
 
 _PATIENCE_S: Final = 30.0
 """Longest wait for the outcome of a step."""

@@ -15,8 +15,6 @@ import msgpack
 from p2pledger.client.access.remote import table_rows
 from p2pledger.client.api.client import Client
 
-__all__ = ["recount"]
-
 _ASSETS: Final = 2
 _HOLDINGS: Final = 3
 _LOCKS: Final = 4

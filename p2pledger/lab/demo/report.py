@@ -8,8 +8,6 @@ from typing import Any, Final
 
 from p2pledger.lab.demo.partition import Partition
 
-__all__ = ["Check", "FinalityMs", "NodeReport", "Report"]
-
 SCHEMA: Final = "p2pledger.demo/1"
 
 

@@ -36,7 +36,7 @@ from p2pledger.client.access.development import (
 from p2pledger.client.access.directory import usage_of
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.processes import NodeFailed, NodeStats
+from p2pledger.cluster.node import NodeFailed, NodeStats
 from p2pledger.lab.demo.explorer import explored
 from p2pledger.lab.demo.live import NodeView, Snapshot, View
 from p2pledger.lab.demo.notices import Notices
@@ -53,8 +53,6 @@ from p2pledger.lab.load.tape import tape_source
 from p2pledger.lab.load.trades import Trade, TradeSource, generated_trades, generated_world
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-
-__all__ = ["Settings", "run_demo"]
 
 _BROKERS: Final = 16
 """The number of brokers that trade."""

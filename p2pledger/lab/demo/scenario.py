@@ -64,31 +64,18 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from p2pledger.client.access.consortium import BANK, DEPOSITORIES, MemberPlan, suggest_name, validator_names
+from p2pledger.client.access.consortium import BANK, DEPOSITORIES, MemberPlan, validator_names
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.engine.storage.files import read_input
 from p2pledger.lab.demo import venues
 from p2pledger.lab.demo.company_looks import VIEW_LOOKS
 from p2pledger.primitives.chain.genesis import ROLES
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import NO_OFFSET, WEEKDAYS, offset_text
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
-
-__all__ = [
-    "LOOKS",
-    "Act",
-    "Advance",
-    "Call",
-    "Clock",
-    "Look",
-    "Scenario",
-    "Step",
-    "expanded",
-    "find_scenario",
-    "read_scenario",
-]
 
 OK: Final = "ok"
 TWO_LEDGERS: Final = "two_ledgers"

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.preparing.names import rows_of_kind
 from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.conditions.instruments import Accreditation, InstrumentRow, holds_until

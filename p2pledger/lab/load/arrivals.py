@@ -20,14 +20,12 @@ from dataclasses import dataclass, field
 from math import inf, sqrt
 from pathlib import Path
 
-from p2pledger.engine.server.resources import read_memory
+from p2pledger.engine.server.loop.resources import read_memory
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
 from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.primitives.text.typed_text import normalise_characters
-
-__all__ = ["Arrivals"]
 
 _MIN_TRADE_BYTES = 500
 """A lower bound of the memory that a run keeps for each trade: the signed transaction and its outcome."""

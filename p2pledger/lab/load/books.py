@@ -13,8 +13,6 @@ from collections.abc import Iterable, Mapping
 
 from p2pledger.lab.load.trades import Trade, World
 
-__all__ = ["Books"]
-
 
 class Books:
     """An independent record of holdings, for checking the ledger. Assets and holders are given by name.

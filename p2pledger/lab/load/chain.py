@@ -13,12 +13,11 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, ForkLine, NodeStatus
+from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import P2PLedgerError
-
-__all__ = ["RESTING", "UNREACHABLE", "Standing", "forks_of", "proposers", "wait_agreement"]
+from p2pledger.primitives.responses.queries import ForkLine, NodeStatus
 
 UNREACHABLE: Final = (P2PLedgerError, OSError, trio.BrokenResourceError, trio.ClosedResourceError)
 """The errors of a request to a node that is down, or goes down meanwhile."""

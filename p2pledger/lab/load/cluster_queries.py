@@ -13,8 +13,6 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import World
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
 
-__all__ = ["LOOKUPS_AT_ONCE", "holdings_of", "look_up", "open_world", "supply_of"]
-
 LOOKUPS_AT_ONCE: Final = 1_000
 """The most items that one query asks a node for."""
 

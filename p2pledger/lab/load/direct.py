@@ -16,7 +16,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.submissions import split_into_messages
+from p2pledger.client.api.sending.submissions import split_into_messages
 from p2pledger.engine.rpc.connection import intercept_messages, session_end_error
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
 from p2pledger.primitives.chain.messages import Message, Settled, Submit, Submitted

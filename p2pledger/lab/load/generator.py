@@ -38,7 +38,6 @@ from typing import Final, NamedTuple, Protocol, overload
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
 from p2pledger.lab.load.direct import DirectSession, read_for
 from p2pledger.lab.load.orders import Order
@@ -46,8 +45,6 @@ from p2pledger.lab.load.timer import SleepUntil
 from p2pledger.primitives.chain.messages import Settled
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["Load", "LoadResult", "Outcome", "Outcomes", "Session", "State", "percentile"]
 
 _SLOT_S: Final = 0.005
 """Trades that fall due within this time share one message. None is sent before it is due."""
@@ -692,6 +689,3 @@ class Load(Generator):
             last_final_s=max(0.0, self.last_final_s - self.started_s),
             lags_s=self.lags_s,
         )
-
-
-add_released_names(__name__)

@@ -18,7 +18,7 @@ from typing import Final
 
 from p2pledger.lab.load.order_flow import LOT, TICK, OrderFlow
 from p2pledger.lab.load.trades import World
-from p2pledger.primitives.chain.transactions import Open, Operation, Transfer
+from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.parties import Allocate
@@ -27,6 +27,7 @@ from p2pledger.primitives.market.trading import EnterTradingOrder, Side, book_id
 from p2pledger.primitives.names import asset_id, genesis_account_id, opened_account_id, register_code
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import read_rate
 
 MIX: Final[Mapping[str, int]] = {

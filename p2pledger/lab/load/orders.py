@@ -7,17 +7,10 @@ from hashlib import sha256
 
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.lab.load.trades import Trade
-from p2pledger.primitives.chain.transactions import (
-    Operation,
-    SignedTransaction,
-    Transaction,
-    Transfer,
-    delivery_versus_payment,
-)
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction, Transfer, delivery_versus_payment
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.names import asset_id
-
-__all__ = ["Order", "OrderDesk"]
+from p2pledger.primitives.schema.forms import Operation
 
 
 @dataclass(frozen=True, slots=True)

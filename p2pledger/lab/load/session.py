@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from p2pledger.client.api.client import Client, ProgressStream, ProgressUpdate, Settlements
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import ProgressUpdate
+from p2pledger.client.api.sending.submissions import ProgressStream, Settlements
 from p2pledger.lab.load.generator import Outcome, Outcomes
 from p2pledger.primitives.chain.messages import Settled
-
-__all__ = ["ClientSession"]
 
 
 class ClientSession:

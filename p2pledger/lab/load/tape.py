@@ -29,8 +29,6 @@ from p2pledger.primitives.text.saved_tables import Table
 from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.primitives.text.typed_text import normalise_characters
 
-__all__ = ["Bar", "bars_of", "expand", "read_bars", "tape_source"]
-
 _DECIMALS = 3
 _MOST_DECIMALS = 4
 _TEXTS = ("ISIN", "SecurityDesc", "Currency", "Date", "Time")

@@ -15,8 +15,6 @@ import trio
 
 from p2pledger.engine import system
 
-__all__ = ["SleepUntil", "alarm"]
-
 SleepUntil = Callable[[float], Awaitable[object]]
 """Waits until a moment on Trio's clock; at once, but with a checkpoint, if it is past."""
 

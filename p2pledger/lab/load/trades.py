@@ -15,8 +15,6 @@ from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Final
 
-__all__ = ["Instrument", "Trade", "TradeSource", "World", "generated_trades", "generated_world", "isin_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class Instrument:

@@ -21,18 +21,20 @@ from decimal import Decimal
 from typing import Final
 
 from p2pledger.client.access.remote import issuer_of, table_rows
-from p2pledger.client.api.deliveries import TransactionIntent
-from p2pledger.client.api.ledger import FieldInput, Ledger
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.ledger_base import FieldInput
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.lab.load.admission import admission_hint, missing_admission
 from p2pledger.lab.load.trades import isin_of
-from p2pledger.primitives.chain.transactions import Issue, Open, Operation
+from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, opened_account_id
 from p2pledger.primitives.policies import MAX_POLICY_KEYS, Policy
 from p2pledger.primitives.reasons import Reason, reason_message
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["Request", "Setup"]
 

@@ -16,8 +16,6 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
-__all__ = ["ASSUMPTIONS", "Assumption"]
-
 
 @dataclass(frozen=True, slots=True)
 class Assumption:

@@ -39,35 +39,23 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.clients import Client
 from p2pledger.lab.sim.links import Delay, Weather
+from p2pledger.lab.sim.machine import Machine, PeerLike
 from p2pledger.lab.sim.market import Order
 from p2pledger.lab.sim.random_streams import secret_of, stream
-from p2pledger.lab.sim.world import Machine, PeerLike, World
+from p2pledger.lab.sim.world import World
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.links.rules import check_registers
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id, register_code
 from p2pledger.primitives.policies import Policy
-
-__all__ = [
-    "MODELLED",
-    "Baseline",
-    "Before",
-    "Calendar",
-    "Ledger",
-    "Sale",
-    "compare",
-    "custody_transfer",
-    "one_ledger",
-    "percentile",
-    "sales",
-]
+from p2pledger.primitives.schema.forms import Operation
 
 BONDS: Final = ("CND100000017", "CND100000025", "CND100000033")
 REGISTERS: Final = ("CCDC", "CSDC")

@@ -21,7 +21,7 @@ import msgpack
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.genesis import Register
-from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Operation, Redeem, Release
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Release
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.calendars import CloseDay, Lateness, ReopenDay, SetCalendar
 from p2pledger.primitives.market.contracts import AgreeContract, PublishValue
@@ -42,6 +42,7 @@ from p2pledger.primitives.market.trading import (
     TimeInForce,
 )
 from p2pledger.primitives.names import asset_id, asset_text, genesis_account_id
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import PRICE_SCALE
 from p2pledger.primitives.text.rates import read_rate

@@ -21,8 +21,6 @@ from typing import Any, Final, TypeAlias
 from p2pledger.lab.sim.evidence import Violation
 from p2pledger.lab.sim.run import run_seed
 
-__all__ = ["Orders", "Progress", "Report", "campaign"]
-
 _TELL_EVERY_S: Final = 0.5
 _COLLECT_EVERY: Final = 16
 

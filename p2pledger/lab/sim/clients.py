@@ -12,15 +12,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
-from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.events import CLIENT, Identity
 from p2pledger.lab.sim.evidence import Notice, ProgressNotice
+from p2pledger.lab.sim.machine import Machine
 from p2pledger.lab.sim.market import Order
-from p2pledger.lab.sim.world import Machine, World
+from p2pledger.lab.sim.world import World
 from p2pledger.primitives.chain.messages import Follow, Progress, Settled, Submit, Submitted, decode_message
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["Client"]
 
 _PATIENCE_US: Final = 2_500_000
 _KEPT: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)

@@ -36,8 +36,6 @@ from p2pledger.primitives.chain.records import (
     VoteRecord,
 )
 
-__all__ = ["Disk"]
-
 _FINALISE = 3
 
 

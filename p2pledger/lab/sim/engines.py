@@ -30,8 +30,6 @@ from p2pledger.market.securities import securities_root
 from p2pledger.primitives.chain.transactions import Define, Issue, delivery_versus_payment
 from p2pledger.primitives.names import asset_text, genesis_account_id
 
-__all__ = ["EngineRun", "Holdings", "Trade", "recount", "run_engine", "trades"]
-
 _VALIDATORS: Final = 4
 _LATENCY_US: Final = 20_000
 _INTERVAL_MS: Final = 1_000

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from p2pledger.engine.network.effects import VALIDATOR
+from p2pledger.engine.network.events import VALIDATOR
 from p2pledger.engine.network.handshake import Handshake, LocalIdentity
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["let_in"]
 
 
 def let_in(genesis_hash: bytes, keys: Mapping[str, Keypair], impostor: str) -> list[tuple[str, str]]:

@@ -24,8 +24,6 @@ from typing import Final
 
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 
-__all__ = ["PLANTS", "Plant"]
-
 
 @dataclass(frozen=True, slots=True)
 class Plant:

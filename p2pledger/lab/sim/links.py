@@ -30,8 +30,6 @@ from typing import Final
 from p2pledger.engine.network.shaping import Link, Uplink
 from p2pledger.engine.network.topology import Topology
 
-__all__ = ["DISTRIBUTIONS", "QUEUE_BYTES", "Cut", "Delay", "Lane", "Weather"]
-
 QUEUE_BYTES: Final = 4 * 1024 * 1024
 DISTRIBUTIONS: Final = ("constant", "uniform", "lognormal", "pareto")
 _RETRANSMISSION_US: Final = 200_000

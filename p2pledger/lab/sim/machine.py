@@ -30,32 +30,23 @@ from typing import Any, Protocol
 import msgpack
 
 from p2pledger import core
-from p2pledger._compat.aliases import find_poll
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.effects import Disconnect, Send, SetTimer
+from p2pledger.engine.network.events import (
     VALIDATOR,
     ClockSet,
-    Compute,
     Computed,
-    Disconnect,
-    Effect,
     Event,
-    Halt,
     Identity,
-    Log,
-    Persist,
     Received,
-    Send,
     SessionClosed,
     SessionOpened,
-    SetTimer,
-    Stage,
+    SignerAvailable,
     Started,
     TimerFired,
-    TraceMark,
 )
-from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.tracing import TraceEvent
 from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.effects import Compute, Effect, Halt, Log, Persist, Stage, TraceMark
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.evidence import ClockReading, Evidence, FinalClaim, RootClaim, VoteSent
 from p2pledger.lab.sim.links import Lane
@@ -354,8 +345,8 @@ class Machine:
         if peer is None or self.world.now_us < self._paused_until_us:
             return
         in_turn = self.turn_us > 0
-        # A Byzantine node has no such method. It looks around within its last step.
-        poll = find_poll(peer) if in_turn else None
+        # A Byzantine node has no such method. It polls within its last step.
+        poll = getattr(peer, "poll", None) if in_turn else None
         while inbox:
             event = inbox.popleft()
             self._step(event, more=poll is not None or bool(inbox), in_turn=in_turn)

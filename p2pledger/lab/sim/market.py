@@ -14,18 +14,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.lab.sim.business import MEMBERS, REGISTER
 from p2pledger.lab.sim.random_streams import secret_of
 from p2pledger.lab.sim.scenario import MIN_BUSINESS_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
 from p2pledger.primitives.chain.transactions import (
     Define,
     Issue,
     Lock,
     Open,
-    Operation,
     Pay,
     Redeem,
     Release,
@@ -41,8 +39,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import account_of_key, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
-
-__all__ = ["BROKERS", "DIFFICULTY", "Market", "Order"]
+from p2pledger.primitives.schema.forms import Operation
 
 BROKERS: Final = 4
 DIFFICULTY: Final = 256

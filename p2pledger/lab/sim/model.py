@@ -70,8 +70,6 @@ from enum import StrEnum
 from itertools import combinations, product
 from typing import Final, NamedTuple
 
-__all__ = ["PROPERTIES", "Finding", "Model", "Rule", "Step", "Survey", "block_name", "choices", "describe", "survey"]
-
 PROPERTIES: Final = ("one-block", "notarised", "exclusive", "descendants", "agreement")
 
 _VIEW_BITS: Final = 6

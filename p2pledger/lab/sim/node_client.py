@@ -13,12 +13,12 @@ from itertools import count
 from typing import Any, cast
 
 from p2pledger.engine.directory.config import ServerConfig
-from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.events import CLIENT, Identity
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
-from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.rpc.queries import NodeQueries
-from p2pledger.engine.server.startup_repair import answer_from_store
+from p2pledger.engine.server.integrity.startup_repair import answer_from_store
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.world import World

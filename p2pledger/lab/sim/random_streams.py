@@ -10,8 +10,6 @@ from __future__ import annotations
 import random
 from hashlib import sha256
 
-__all__ = ["secret_of", "stream"]
-
 
 def _material(seed: int, labels: tuple[str, ...]) -> bytes:
     return sha256("/".join((f"p2pledger.sim.{seed}", *labels)).encode()).digest()

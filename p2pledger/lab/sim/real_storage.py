@@ -22,8 +22,9 @@ from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_n
 from p2pledger.engine.network import older_clients
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.queries import NodeQueries
-from p2pledger.engine.server import checkpoints, scrubbing, startup_repair
+from p2pledger.engine.server.integrity import scrubbing, startup_repair
 from p2pledger.engine.server.state_store import CHECKPOINT_FILE
+from p2pledger.engine.server.store import checkpoints
 from p2pledger.engine.storage import batch_files, database, pruning, record_log, writer
 from p2pledger.engine.storage.store import verify_directory
 from p2pledger.lab.sim import runtime
@@ -106,7 +107,7 @@ class RealStorage:
     @contextmanager
     def mounted(self) -> Iterator[None]:
         """Run the server's code on simulated time and disks during the ``with`` block, then delete the nodes' files."""
-        import_module("p2pledger.engine.server.state_sync")  # The server loads it on demand.
+        import_module("p2pledger.engine.server.store.state_sync")  # The server loads it on demand.
         machines = self._machines.values()
         with ExitStack() as stack:
             stack.enter_context(self._folder)

@@ -37,20 +37,19 @@ from p2pledger.lab.sim.evidence import Evidence, StateRows, Violation
 from p2pledger.lab.sim.final_chain import execute_final_chain
 from p2pledger.lab.sim.impostor import let_in
 from p2pledger.lab.sim.links import DISTRIBUTIONS, Cut, Delay, Weather
+from p2pledger.lab.sim.machine import Machine, PeerLike
 from p2pledger.lab.sim.market import DIFFICULTY, Market, Order
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.scenario import ROUTINGS, Fault, Scenario, predecessor_of, twin_of
 from p2pledger.lab.sim.storage_faults import STORAGE_FAULTS
 from p2pledger.lab.sim.timekeeper import Business, Timekeeper
 from p2pledger.lab.sim.trace import Trace
-from p2pledger.lab.sim.world import Machine, PeerLike, World
+from p2pledger.lab.sim.world import World
 from p2pledger.market.sweep import next_work_ms
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Outcome", "Run", "run_scenario", "run_seed"]
+from p2pledger.primitives.schema.forms import Operation
 
 _SLICE_US: Final = 100_000
 _GRACE_S: Final = 30

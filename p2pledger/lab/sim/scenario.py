@@ -26,8 +26,6 @@ from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 
-__all__ = ["FAULTS", "Fault", "Scenario", "twin_of"]
-
 MIN_BUSINESS_RULES: Final = 6
 """The oldest rules version under which market business runs."""
 FAULTS: Final = (

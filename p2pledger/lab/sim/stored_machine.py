@@ -27,14 +27,15 @@ from p2pledger.engine.application import application_or_default
 from p2pledger.engine.directory.config import NEVER_VOTED_FILE, ServerConfig
 from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.trade_records import stored_table
-from p2pledger.engine.network.effects import Effect, Halt, Identity, Log, Persist
+from p2pledger.engine.network.events import Identity
 from p2pledger.engine.network.peer import Peer
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.node.effects import Effect, Halt, Log, Persist
+from p2pledger.engine.server.integrity.startup_repair import NO_SNAPSHOT_HINT
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.server.opened_node import OpenNode
 from p2pledger.engine.server.opening import open_node
-from p2pledger.engine.server.snapshots import Schedule
-from p2pledger.engine.server.startup_repair import NO_SNAPSHOT_HINT
+from p2pledger.engine.server.store.snapshots import Schedule
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed, StorageFailed
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.disk import Disk

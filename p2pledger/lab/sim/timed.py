@@ -22,31 +22,29 @@ from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.effects import Disconnect, Send, SetTimer
+from p2pledger.engine.network.events import (
     CLIENT,
+    SHARED_CORE_INLINE_US,
     VALIDATOR,
-    Compute,
     Computed,
-    Disconnect,
-    Effect,
     Event,
-    Halt,
     Identity,
-    Persist,
+    InlineBudgetSet,
     Received,
-    Send,
     SessionClosed,
     SessionOpened,
-    SetTimer,
+    SignerAvailable,
+    SpareCoresSet,
     Started,
     TimerFired,
 )
-from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, InlineBudgetSet, SignerAvailable, SpareCoresSet
 from p2pledger.engine.network.frames import HEADER_BYTES
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.topology import NodeLinks, Topology
+from p2pledger.engine.node.effects import Compute, Effect, Halt, Persist
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.machine import INLINE_US
 from p2pledger.lab.sim.random_streams import stream
@@ -63,7 +61,7 @@ COLD_US: Final = 1_000
 """The first part of the work after a wake-up, which runs with cold caches."""
 _TURN_US: Final = 5_000
 _WORKERS: Final = 2
-"""The number of workers. It and ``_TURN_US`` mirror the limits of ``server/driver.py``."""
+"""The number of workers. It and ``_TURN_US`` mirror the limits of ``server/loop/driver.py``."""
 _SLICE_US: Final = 3_000
 """The time slice in microseconds: how long a thread keeps a core that another thread wants."""
 _MAX_DEFERRAL_US: Final = 100_000

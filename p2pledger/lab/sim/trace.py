@@ -13,8 +13,6 @@ from p2pledger.primitives.chain.messages import Message, ProposalMessage, VoteMe
 from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["Trace"]
-
 
 class Trace:
     """A rolling hash of a run's events. ``hash`` is the digest so far, and ``events`` counts them."""

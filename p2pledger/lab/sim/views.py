@@ -36,15 +36,14 @@ from p2pledger.engine.consensus.engine import (
     VoteArrived,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.engine.consensus.tally import find_certificate_fault
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Views", "measure_views"]
 
 _NETWORK: Final = b"p2plviews"[:8]
 _TIMEOUT_MS: Final = 100_000

@@ -10,21 +10,17 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 
-from p2pledger.engine.network.effects import (
-    Identity,
-)
+from p2pledger.engine.network.events import Identity
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.network.tracing import Trace as Moments
 from p2pledger.lab.sim.evidence import Evidence
 from p2pledger.lab.sim.links import QUEUE_BYTES, Cut, Weather
-from p2pledger.lab.sim.machine import Builder, Connection, Machine, PeerLike, Place
+from p2pledger.lab.sim.machine import Builder, Connection, Machine, Place
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.schedule import Schedule
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
-
-__all__ = ["Builder", "Connection", "Machine", "PeerLike", "Place", "World"]
 
 _REDIAL_MOST_US = 2_000_000
 _CALLS = [bytes([kind.type]) for kind in (Query, Answer, MarkedAnswer)]

@@ -24,37 +24,16 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.calendars import (
-    AS_ON_OTHER_DAYS,
-    NO_OFFSET,
-    CashTolerance,
-    HalfDay,
-    Lateness,
-    OffsetChange,
-)
+from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CashTolerance, HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import SchemaRecord, since
-from p2pledger.primitives.text.dates import DAY_MS, day_text
-
-__all__ = [
-    "DAY_MS",
-    "NO_CALENDAR",
-    "CalendarRow",
-    "ClosedDay",
-    "calendar_key",
-    "require_calendar",
-    "weekday_of",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET, day_text
 
 _DAY_MINUTES: Final = 1_440
 _MOST_MOVED_BYTES: Final = 1_000

@@ -12,10 +12,8 @@ The core validates the same rows (``native/market/conditions.c``): keep both in 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Party, Table, TableRow
 from p2pledger.market.conditions.instruments import holds_until
@@ -24,11 +22,6 @@ from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["COUNTRY", "Claim", "HolderRules", "Trusted", "claim_of", "country_of", "judge", "rule_name", "topic_key"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 COUNTRY: Final = "country"
 """The claim topic that states a party's country."""
@@ -123,6 +116,3 @@ def judge(books: Books, block: BlockContext, asset: bytes, party: bytes) -> None
             raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, f"not {topic}"))
     if rules.countries and country_of(books, block, party) not in rules.countries:
         raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, COUNTRY))
-
-
-add_released_names(__name__)

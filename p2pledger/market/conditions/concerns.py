@@ -12,7 +12,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
 from p2pledger.market.conditions.membership import wind_down_reason
-from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, OrderOver
 from p2pledger.market.conditions.parties import beneficial_owner_of, customer_of
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 

@@ -25,10 +25,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import TYPE_CHECKING, Annotated, ClassVar
+from typing import Annotated, ClassVar
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Holding, PartRow, Table
 from p2pledger.market.conditions.bonus_issues import pending_bonus
@@ -48,33 +46,6 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
-
-__all__ = [
-    "ActionOf",
-    "ActionRow",
-    "ActionStatus",
-    "ClaimDays",
-    "Entitled",
-    "MaturityGuard",
-    "OpenAction",
-    "RecordDay",
-    "RecordGuard",
-    "actions_of",
-    "brings_claim",
-    "holders_behind",
-    "is_record_date_overdue",
-    "open_actions_of",
-    "part_for",
-    "payment_for",
-    "put_action",
-    "require_action",
-    "set_claim_days",
-    "write_down",
-    "write_down_before",
-]
 
 
 class ActionStatus(IntEnum):
@@ -587,6 +558,3 @@ class MaturityGuard:
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
-
-
-add_released_names(__name__)

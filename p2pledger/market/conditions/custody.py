@@ -33,24 +33,9 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.parties import AccountKind, Role
+from p2pledger.primitives.market.parties import AccountKind
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "LOOK_THROUGH",
-    "SUPERVISORS",
-    "Beneficiary",
-    "allocated",
-    "beneficiaries_of",
-    "beneficiary_key",
-    "chain_of",
-    "entitled_to",
-    "entitlement",
-    "is_omnibus",
-    "is_supervisor",
-    "look_through",
-    "misallocations",
-]
+from p2pledger.primitives.schema.properties import Role
 
 LOOK_THROUGH: Final = "only those entitled look through an account"
 """The rule name in the refusal that a party gets if it may not see the holders behind an account."""

@@ -19,7 +19,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.custody import is_omnibus
 from p2pledger.market.conditions.held import disposable
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket
+from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -27,6 +27,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since

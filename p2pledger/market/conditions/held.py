@@ -26,11 +26,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice, product
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.custody import allocated
-from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, rows_over
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, OrderOver, rows_over
+from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import (
     beneficial_party_of,
     live_accounts_of,
@@ -47,8 +47,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["Held", "holds_on"]
 
 MAX_SPOTS: Final = 256
 UNREAD_SPOT: Final = Spot(Bucket.LOCKED, NOBODY)
@@ -312,6 +310,3 @@ def _holds(
             yield _Hold(identifier, order, (subject,), False, row.holds, row.base)
         if row.all_hold:
             yield _Hold(identifier, order, accounts, True, row.all_hold, EVERYTHING)
-
-
-add_released_names(__name__)

@@ -37,10 +37,8 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Holding, PartRow, Table, TableRow
 from p2pledger.market.conditions import claims
@@ -49,37 +47,18 @@ from p2pledger.market.conditions.corporate_actions import holders_behind
 from p2pledger.market.conditions.custody import beneficiaries_of, is_omnibus
 from p2pledger.market.conditions.instruments import circulating, instrument_of
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.instruments import PARTS_PER_MILLION
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "MOST_COUNTED",
-    "HolderGuard",
-    "HolderSum",
-    "change",
-    "counted_assets",
-    "holder_count",
-    "is_counted",
-    "judge",
-    "miscounts",
-    "promise",
-    "recount",
-    "sum_of",
-    "withdraw",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 MOST_COUNTED: Final = 20_000
 """The maximum number of holdings of an asset whose holder rules are set or removed, before rules version 5."""
@@ -421,6 +400,3 @@ def _miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
             found.append((asset, NOBODY, "a counted asset has no flag", 1, 0))
     found += [(asset, NOBODY, "holders of an asset without rules are counted", 0, rows) for asset, rows in kept.items()]
     return found
-
-
-add_released_names(__name__)

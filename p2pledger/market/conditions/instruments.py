@@ -15,7 +15,6 @@ from fractions import Fraction
 from math import ceil, prod
 from typing import ClassVar, Final, Self
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Flow, ParameterRow, Table, TableRow, parameter_key
 from p2pledger.market.conditions.parties import holder_of, same_party
@@ -32,26 +31,6 @@ from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "Accreditation",
-    "InstrumentGuard",
-    "InstrumentRow",
-    "IssueGuard",
-    "circulating",
-    "class_of",
-    "holds_until",
-    "inherit_units",
-    "instrument_of",
-    "is_accredited",
-    "is_mirror",
-    "judge",
-    "outstanding",
-    "registers_of",
-    "require_issuable",
-    "split_factor",
-    "used_issue_size",
-]
 
 _ACCREDITED_ISSUERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("accredited_issuers"))
 
@@ -256,6 +235,3 @@ class IssueGuard:
         size = instrument.issue_size
         if size and used_issue_size(books, block, movement.asset) + movement.amount > size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(movement.asset)}")
-
-
-add_released_names(__name__)

@@ -20,7 +20,6 @@ from fractions import Fraction
 from itertools import product
 from typing import ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table, TableRow
 from p2pledger.market.conditions.parties import holder_of
@@ -38,8 +37,6 @@ from p2pledger.primitives.market.programs import CallProgram, DeployProgram, Wak
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["LimitRow", "TrustGuard", "available_under", "limit_key", "limit_prefix", "require_within"]
 
 KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, LimitKind.TRUST)
 """The kinds of limit, in the order in which a leg stores their usage."""
@@ -197,6 +194,3 @@ class TrustGuard:
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
-
-
-add_released_names(__name__)

@@ -7,7 +7,6 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import ClassVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Party, Table, TableRow
 from p2pledger.market.rule import BlockContext, Refused
@@ -15,8 +14,6 @@ from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
 from p2pledger.primitives.market.lookalikes import name_keys, skeleton_with_marks
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["Lookalike", "NameKind", "free_name", "owner_of", "require_distinct", "require_unlike_founders", "take_name"]
 
 
 class NameKind(IntEnum):
@@ -115,6 +112,3 @@ def _owner_text(row: Lookalike) -> str:
     if row.kind is NameKind.PARTY:
         return row.text
     return f"{row.text} of {row.owner.rstrip(bytes(1)).decode('ascii', 'replace')}"
-
-
-add_released_names(__name__)

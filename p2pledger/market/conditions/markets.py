@@ -12,27 +12,15 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.market.conditions.membership import acting_for
-from p2pledger.market.holdings.buckets import Bucket, Spot
-from p2pledger.primitives.chain.activation import FIRST_RULES
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.market.holdings.buckets import Spot
+from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.forms import since
-
-__all__ = [
-    "MOST_MEMBERS",
-    "MarketRow",
-    "Member",
-    "first_attempt_ms",
-    "market_key_of",
-    "market_of",
-    "member_of",
-    "next_cycle_ms",
-    "operator_of",
-]
 
 MOST_MEMBERS: Final = 1_024
 """The maximum number of a market's members.

@@ -22,19 +22,6 @@ from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
-__all__ = [
-    "WIND_DOWN",
-    "MemberRow",
-    "ReaderRow",
-    "RecoveredRow",
-    "SuccessorRow",
-    "acting_for",
-    "is_expelled",
-    "is_reader",
-    "require_may_sign",
-    "require_unexpelled",
-]
-
 _EXPELLED: Final = int(AccountFlag.EXPELLED)
 
 WIND_DOWN: Final = frozenset(operation_name(kind) for kind in OPERATIONS.values() if kind.winds_down)

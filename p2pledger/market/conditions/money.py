@@ -22,10 +22,8 @@ that explicitly holds irrevocable instructions, with all their legs.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Table, TableRow
 from p2pledger.market.conditions.parties import has_role, holder_of
@@ -39,28 +37,10 @@ from p2pledger.primitives.market.money import (
     MoneyKind,
     PayAcross,
 )
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
-
-__all__ = [
-    "MONEY_GUARD",
-    "MONEY_SUPPLY_GUARD",
-    "Attestation",
-    "Money",
-    "MoneyGuard",
-    "MoneySupplyGuard",
-    "central_bank_of",
-    "flags_at_birth",
-    "holds_locked_trades",
-    "note_paid_out",
-    "require_money",
-    "require_not_held",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+from p2pledger.primitives.schema.properties import Role
 
 _SLOTS: Final = 16
 """The number of time slots into which an attestation's maximum age is divided, to track later payments."""
@@ -255,6 +235,3 @@ class MoneySupplyGuard:
 
 MONEY_GUARD: Final = MoneyGuard()
 MONEY_SUPPLY_GUARD: Final = MoneySupplyGuard()
-
-
-add_released_names(__name__)

@@ -14,10 +14,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from hashlib import sha256
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table
 from p2pledger.market.conditions import holders, orders
@@ -38,11 +36,6 @@ from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["HOUSE_RULE", "OmnibusGuard", "credit_customer", "in_proportion", "reallocate", "require_unordered"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 HOUSE_RULE: Final = "an omnibus account disposes of the house's part"
 """The rule name in the refusal that a custodian gets if it tries to dispose of its customers' units."""
@@ -207,6 +200,3 @@ def require_unordered(
             free -= held.amount
             if free < amount:
                 raise Refused(Reason.ORDER_STOPS, rule=orders.name_of(held.order))
-
-
-add_released_names(__name__)

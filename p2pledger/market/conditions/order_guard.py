@@ -17,15 +17,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.order_effects import EVERYTHING, Attachment, OrderOver
 from p2pledger.market.conditions.orders import (
-    EVERYTHING,
-    Attachment,
-    OrderOver,
     OrderRow,
     attachments_of,
     change_over,
@@ -43,8 +40,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["ORDER_GUARD", "OrderGuard"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,6 +191,3 @@ def _catch_credit(books: Books, block: BlockContext, asset: bytes, account: byte
 
 
 ORDER_GUARD = OrderGuard()
-
-
-add_released_names(__name__)

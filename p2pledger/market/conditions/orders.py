@@ -20,15 +20,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table, TableRow
 from p2pledger.market.conditions.exemptions import PastExemption, keep_exemption, requeue_stopped_trades
 from p2pledger.market.conditions.late_seizures import Seized, note_seized
-from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, Attachment, OrderOver, rows_over
+from p2pledger.market.conditions.order_effects import EVERYTHING, OrderOver, rows_over
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
     beneficial_party_of,
@@ -53,33 +51,6 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
-
-__all__ = [
-    "EVERYTHING",
-    "EVERY_ASSET",
-    "AppealRow",
-    "Attachment",
-    "Effect",
-    "OrderOver",
-    "OrderRow",
-    "OrderStatus",
-    "accounts_under",
-    "attached_to",
-    "attachments_of",
-    "change_over",
-    "end_order",
-    "name_of",
-    "orders_over",
-    "over_key",
-    "refresh_account",
-    "rows_over",
-    "spots_of",
-    "takes_of",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
-
 
 MAX_ACCOUNTS_TOGETHER: Final = 256
 """The maximum number of a party's accounts across which a regulatory order can hold a single quantity.
@@ -398,6 +369,3 @@ def taking(
         note_seized(books, block, asset, [order.seized(account, order.target, amount)])
         purpose = Purpose(order, identifier)
         yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code, purpose)
-
-
-add_released_names(__name__)

@@ -15,7 +15,6 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_by_name, split_parameters_and_terms
 from p2pledger.market.gas import GAS_PER_MS, MIN_BLOCK_GAS
 from p2pledger.market.rule import BlockContext, Refused
@@ -24,6 +23,7 @@ from p2pledger.primitives.chain.parameters import (
     MAX_BLOCK_BATCHES,
     MAX_IDEMPOTENCY_DAYS,
     MAX_RETENTION_DAYS,
+    SLOTS_PER_BLOCK,
     Parameters,
 )
 from p2pledger.primitives.chain.versions import NEWEST_RULES

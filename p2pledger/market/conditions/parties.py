@@ -21,24 +21,9 @@ from p2pledger.engine.ledger.tables import NOBODY, ParameterRow, PartRow, Party,
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.parties import AccountKind, Role, Tier
+from p2pledger.primitives.market.parties import AccountKind, Tier
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "MOST_ACCOUNTS",
-    "Owner",
-    "PartyAccount",
-    "accounts_of",
-    "finished_prefix",
-    "finished_programs_of",
-    "has_role",
-    "holder_of",
-    "live_accounts_of",
-    "party_named",
-    "party_of",
-    "require_party",
-    "same_party",
-]
+from p2pledger.primitives.schema.properties import Role
 
 MOST_ACCOUNTS: Final = 4_096
 """The maximum number of a party's accounts.

@@ -26,10 +26,8 @@ from collections.abc import Iterator
 from functools import lru_cache
 from itertools import compress, islice
 from operator import not_
-from typing import TYPE_CHECKING, ClassVar, Final, Self
+from typing import ClassVar, Final, Self
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.tables import NOBODY, Asset, PartRow, Party, Table, TableRow, register_of
 from p2pledger.market.conditions.instruments import class_of, holds_until
@@ -44,29 +42,10 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "MOST_PERMISSIONS",
-    "PLAIN",
-    "Decision",
-    "Permission",
-    "PermissionGuard",
-    "Weighed",
-    "drop_permission",
-    "explain",
-    "flags_at_birth",
-    "is_permissioned",
-    "permission_key",
-    "permissions_of",
-    "put_permission",
-    "require",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+from p2pledger.primitives.schema.properties import Role
 
 MOST_PERMISSIONS: Final = 256
 """The limit on a network's permissions, since every market operation reads them all."""
@@ -488,6 +467,3 @@ def is_setter(books: Books, by: bytes, permission: Permission) -> bool:
         return by == NOBODY
     party = party_of(books, by) or by
     return party == acting_for(books, permission.by) or has_role(books, party, Role.OPERATOR)
-
-
-add_released_names(__name__)

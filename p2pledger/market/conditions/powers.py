@@ -36,8 +36,6 @@ from typing import Final
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
 
-__all__ = ["TABLE", "Outcome", "missing_cells", "render"]
-
 
 class Outcome(IntEnum):
     """The effect of a regulatory order on a unit. The numbers are stored in rows, and no other outcome exists."""

@@ -42,8 +42,6 @@ from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
-__all__ = ["Published", "PublishedValue", "first_voiding", "published_key"]
-
 ASSET_NAME: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
 _LAST_DAY: Final = 2**32 - 1
 _MAX_UTC_OFFSET_MS: Final = 14 * 3_600_000

@@ -33,13 +33,14 @@ from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.segregation import is_segregated
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind

@@ -25,8 +25,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.schema.properties import Role
 
-__all__ = ["ARTICLES", "BOOK", "Article", "ArticleRow", "article_of", "as_voted", "name_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class Article:

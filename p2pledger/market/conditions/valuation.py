@@ -37,8 +37,6 @@ from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
-__all__ = ["Valuation", "is_haircut"]
-
 ANY_AGE: Final = 2**32
 _LAPSE_PRICE_DAYS: Final = 7
 """The maximum age, in days, of the price at which a lapsing subscription right is valued.

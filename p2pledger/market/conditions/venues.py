@@ -12,8 +12,6 @@ from p2pledger.market.rule import Refused
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["Venue", "is_on", "require_on", "venue_key", "venues_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class Venue(TableRow):

@@ -21,9 +21,6 @@ from p2pledger.market.contracts.loans import (
 from p2pledger.market.contracts.running import Contract, Do, Due, Family, Planned, State
 from p2pledger.primitives.chain.versions import Gate
 
-__all__ = ["CLM", "UMP"]
-
-
 # Events
 
 

@@ -13,8 +13,6 @@ from p2pledger.market.contracts.schedules import CALENDARS
 from p2pledger.market.contracts.terms import KINDS, Reference, Terms
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 
-__all__ = ["Fault", "faults_of"]
-
 _LOANS: Final = ("PAM", "LAM", "NAM", "ANN", "LAX")
 _LENT: Final = (*_LOANS, "CLM", "UMP")
 _NEEDS: Final = {

@@ -36,8 +36,6 @@ from p2pledger.market.contracts.moments import (
 )
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["CONVENTIONS", "Clock", "clock_of"]
-
 Tick: TypeAlias = Callable[[int], int]
 _YEAR: Final = 365 * 366
 _DAYS: Final = 32_768

@@ -12,8 +12,6 @@ from typing import Final
 
 from p2pledger.primitives.text.typed_text import normalise_number
 
-__all__ = ["ONE", "number_of", "number_text", "times"]
-
 _PLACES: Final = 18
 ONE: Final = 10**_PLACES
 _MOST_DIGITS: Final = 24

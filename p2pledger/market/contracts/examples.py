@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-__all__ = ["example_of"]
-
 _LOAN: Final = {
     "contractID": "example",
     "contractRole": "RPA",

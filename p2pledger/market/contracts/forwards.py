@@ -10,8 +10,6 @@ from p2pledger.market.contracts.moments import Cycle
 from p2pledger.market.contracts.running import Contract, Do, Due, Family, Planned, State
 from p2pledger.primitives.chain.versions import Gate
 
-__all__ = ["AT_ONCE", "FUTUR", "FXOUT", "OPTNS", "settlement"]
-
 AT_ONCE = Cycle(0, 0)
 
 

@@ -13,9 +13,6 @@ from p2pledger.market.contracts.running import Contract, Do, Due, Family, Planne
 from p2pledger.market.contracts.terms import Reference, Terms
 from p2pledger.primitives.chain.versions import Gate
 
-__all__ = ["CEC", "CEG"]
-
-
 # Events
 
 

@@ -24,9 +24,6 @@ from p2pledger.market.contracts.terms import MOST_RATE
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["ANN", "LAM", "LAX", "NAM", "PAM", "initial_exchange", "maturity", "rate_reset"]
-
-
 _BITS: Final = 96
 """The number of fractional bits of a discount factor. Binary fixed point makes rounding a cheap shift."""
 

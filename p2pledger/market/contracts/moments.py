@@ -19,20 +19,6 @@ from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_day
 
-__all__ = [
-    "DAY",
-    "MONTHS",
-    "Cycle",
-    "cycle_of",
-    "day_of",
-    "is_end_of_month",
-    "later",
-    "moment_of",
-    "moment_text",
-    "month_of",
-    "repeated",
-]
-
 DAY: Final = 86_400
 _FIRST_YEAR: Final = 1970
 _LAST_YEAR: Final = 2399

@@ -11,8 +11,6 @@ from p2pledger.market.contracts.moments import DAY, moment_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["NOTHING", "Observed", "Unplanned"]
-
 
 class UnnamedValue(InvalidInput):
     """Raised if the terms need a price or rate but do not name it. Rules version 4 accepts such terms."""

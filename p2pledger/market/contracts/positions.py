@@ -10,9 +10,6 @@ from p2pledger.market.contracts.decimals import times
 from p2pledger.market.contracts.running import Contract, Do, Due, Family, Planned, State
 from p2pledger.market.contracts.schedules import cyclic
 
-__all__ = ["COM", "CSH", "STK"]
-
-
 # Events
 
 

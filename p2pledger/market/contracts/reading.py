@@ -19,8 +19,6 @@ from p2pledger.market.contracts.terms import KINDS, LABELS, Terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import parse_json_file
 
-__all__ = ["Filed", "contracts_in", "read_contract"]
-
 _PARTS: Final = {name.lower(): name for name in ("to", "dataObserved", "eventsObserved")}
 
 

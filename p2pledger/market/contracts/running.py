@@ -32,8 +32,6 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
-__all__ = ["SPACE", "Contract", "Do", "Due", "Event", "Family", "Planned", "State", "accrue", "stand_still"]
-
 SPACE: Final = 1_000
 """The gap between the ranks of two event types. It leaves room for simultaneous events of one type."""
 _MOST_EVENTS: Final = 25_000

@@ -8,8 +8,6 @@ from typing import Final, TypeAlias
 
 from p2pledger.market.contracts.moments import DAY, Cycle, day_of_month, is_end_of_month, later, month_of, repeated
 
-__all__ = ["CALENDARS", "BusinessDays", "cyclic", "opened"]
-
 BusinessDays: TypeAlias = Callable[[int], bool]
 """A function that returns whether a market is open on a day, given as days since 1970-01-01."""
 

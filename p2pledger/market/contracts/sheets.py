@@ -13,8 +13,6 @@ from p2pledger.market.contracts.terms import KINDS, Reference, Terms
 from p2pledger.market.contracts.words import CHOICES, ROLES, TERMS, Said
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["Difference", "Line", "Payments", "amount_text", "differences", "payments", "sheet_of"]
-
 _PLACES: Final = 2
 
 

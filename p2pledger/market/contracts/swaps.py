@@ -17,9 +17,6 @@ from p2pledger.market.contracts.running import SPACE, Contract, Do, Due, Event, 
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.versions import Gate
 
-__all__ = ["CAPFL", "SWAPS", "SWPPV"]
-
-
 # SWPPV. ``State.rate`` is the floating one; ``accrued`` belongs to the fixed leg, ``accrued2`` to the floating one.
 
 

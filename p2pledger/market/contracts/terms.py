@@ -27,8 +27,6 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import CONTRACT_TAG, tagged_hash
 from p2pledger.primitives.text.typed_text import normalise_characters
 
-__all__ = ["KINDS", "LIMIT_BYTES", "MOST_RATE", "Kind", "Reference", "Terms"]
-
 LIMIT_BYTES: Final = 65_536
 """The limit on the canonical bytes of one contract, including its inner contracts."""
 MOST_RATE: Final = 100 * ONE

@@ -17,8 +17,6 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["FAMILIES", "contract_of", "lint"]
-
 FAMILIES: Final[dict[str, Family]] = {
     "PAM": loans.PAM,
     "LAM": loans.LAM,

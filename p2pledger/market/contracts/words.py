@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-__all__ = ["CHOICES", "EVENTS", "ROLES", "TERMS", "Said"]
-
 
 class Said(NamedTuple):
     """One label in both languages."""

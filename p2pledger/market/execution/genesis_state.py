@@ -15,8 +15,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.lookalikes import name_keys, skeleton_with_marks
 from p2pledger.primitives.names import genesis_account_id
 
-__all__ = ["genesis_state"]
-
 
 def genesis_state(genesis: Genesis) -> core.Version:
     """Return the state after block 0. Raise BadConfiguration if the genesis contradicts itself."""

@@ -105,26 +105,22 @@ from p2pledger.market.rule import BlockContext, Refused, WorkMeter, require_acco
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.applications.isolation import STACK_LEVELS, call_with_stack
 from p2pledger.primitives.applications.native_stack import call_with_native_stack
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import MAX_GAS, Parameters
 from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake, decode_scanned
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
 from p2pledger.primitives.chain.work import MAX_EFFORT, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.market.governance import CastVote, Propose, ReplaceNodeKey, WithdrawProposal
-from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
+from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.amendments import is_guarded
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
-
 
 _MAX_FORGOTTEN: Final = 65_536
 _BLOCK_LEVELS: Final = STACK_LEVELS + 30

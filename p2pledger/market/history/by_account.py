@@ -51,8 +51,6 @@ from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, History
 
-__all__ = ["first_history", "history_of"]
-
 _MOVEMENT: Final = 0
 _REPLAY, _INSTRUCTIONS, _SHARED = map(int, (Table.REPLAY, Table.INSTRUCTIONS, Table.SHARED))
 _NOT_IN_SHARED: Final = bytes({*marks.UNKEPT_KINDS, *VIEW_INDEX_KINDS})

@@ -22,11 +22,12 @@ from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.containment import is_rule_fault
 from p2pledger.market.feature import MovementCauses, NotApplicable
 from p2pledger.market.history.report import movement_of
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket
+from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Movement, Note
 from p2pledger.market.reading.causes import Delivery, ExecutedBlock, Original
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import MAX_CAUSE_CHARACTERS

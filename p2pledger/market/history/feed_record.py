@@ -1,4 +1,4 @@
-"""A block's history as the node hands it to its index (``engine/server/index_feed.py``), with the state root.
+"""A block's history as the node hands it to its index (``engine/server/feed/index_feed.py``), with the state root.
 
     format (1), size of the description (4), description, packed records of each space, journal, search keys
 

@@ -19,10 +19,10 @@ from p2pledger.market.features.exchange.rows import finished_order, open_order
 from p2pledger.market.features.programs.bulk import records_in, told_by
 from p2pledger.market.history import marks
 from p2pledger.market.history.packed import Journal
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.market.holdings.movement import MovedInBulk, Movement, Note, moved_in_bulk
 from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 
 _MOVED: Final = Struct(">IBBB32s16s32s32sQ")

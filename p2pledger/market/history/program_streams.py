@@ -17,7 +17,7 @@ from typing import Final
 from p2pledger.market.features.programs.running import Run
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.responses.views import pack
+from p2pledger.primitives.responses.packing import pack
 
 PROGRAM_STREAMS: Final = b"p"
 _CALLER_STREAMS: Final = b"c"

@@ -29,8 +29,6 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.offers import PlaceOffer
 
-__all__ = ["ChangedRow", "ReportedMovement", "changed_rows", "movement_of", "movements", "told"]
-
 _PAGE: Final = 1_000
 _WRITTEN: Final = Struct(">IB32s")
 

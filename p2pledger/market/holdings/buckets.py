@@ -27,23 +27,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
 
-__all__ = [
-    "FACTS",
-    "FREE_SPOT",
-    "Bucket",
-    "Encumbrance",
-    "Fact",
-    "Spot",
-    "amount_in",
-    "encumbrance_key",
-    "encumbrances_of",
-    "locked_by",
-    "put_into",
-    "require_in",
-    "shift",
-    "take_from",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class Fact:

@@ -20,8 +20,6 @@ from p2pledger.engine.ledger.tables import PartRow, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["Due", "DueItem", "DueKind", "due_key", "next_due_ms", "schedule", "unschedule"]
-
 
 @unique
 class DueKind(IntEnum):

@@ -9,8 +9,6 @@ from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.rule import require_account, require_asset
 from p2pledger.primitives.frozen_records import replace
 
-__all__ = ["set_account_flag", "set_asset_flag"]
-
 
 class AccountFlag(IntFlag):
     """Why a guard must check an account's movements (``market/move.py``). The bulk path skips flagged accounts."""

@@ -26,18 +26,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import field
 from enum import Enum
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["Cause", "Guard", "MovedInBulk", "Movement", "Note", "Purpose", "SupplyGuard", "moved_in_bulk"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+from p2pledger.primitives.market.buckets import Bucket
 
 
 class Cause(Enum):

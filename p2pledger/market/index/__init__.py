@@ -1,6 +1,6 @@
 """The index of a node: a separate process next to the node.
 
-The node hands over the history of each final block (``engine/server/index_feed.py``). This process stores it by
+The node hands over the history of each final block (``engine/server/feed/index_feed.py``). This process stores it by
 account, by row and by transaction (``market/index/store.py``). Where processors are scarce it gives way to the node,
 falls behind, and catches up later.
 
@@ -14,10 +14,3 @@ falls behind, and catches up later.
     __main__.py    the process
     launcher.py    starts and restarts the process for a node
 """
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

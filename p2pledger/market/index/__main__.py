@@ -29,12 +29,12 @@ from p2pledger import core
 from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import OBSERVER
+from p2pledger.engine.network.events import OBSERVER
 from p2pledger.engine.network.handshake import LocalIdentity
-from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.listening import local_host
+from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.engine.rpc.failover import Failover
-from p2pledger.engine.server.feed_files import FeedReader
+from p2pledger.engine.server.feed.feed_files import FeedReader
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
@@ -43,11 +43,10 @@ from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.node_access import NodeAccess
 from p2pledger.market.index.priority import Priority
 from p2pledger.market.index.pruning import prune_step, waiting_for
+from p2pledger.market.index.reader import INDEX_FILE
 from p2pledger.market.index.service import Service
-from p2pledger.market.index.store import INDEX_FILE, Index, set_index_aside
+from p2pledger.market.index.store import Index, set_index_aside
 from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
-
-__all__ = ["main"]
 
 _LOOK_EVERY_S: Final = 0.5
 """The interval at which the index polls for blocks if it is not woken."""
@@ -125,7 +124,7 @@ def _failed(directory: Path, finals: FinalBlockReader, noted: set[str], error: D
     keep serving.
     """
     if _is_index_damage(error):
-        from p2pledger.engine.server.scrubbing import Progress  # Seldom needed, and slow to import.
+        from p2pledger.engine.server.integrity.scrubbing import Progress  # Seldom needed, and slow to import.
 
         if not finals.anchor_height() and not Progress.load(directory).findings:
             raise error

@@ -21,8 +21,8 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.directory.config import ServerConfig
-from p2pledger.engine.server.feed_files import FeedReader
-from p2pledger.engine.server.resources import state_cache_bytes
+from p2pledger.engine.server.feed.feed_files import FeedReader
+from p2pledger.engine.server.loop.resources import state_cache_bytes
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
@@ -37,8 +37,6 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.garbage import pause_collector
 from p2pledger.primitives.responses.history import History
-
-__all__ = ["Follower"]
 
 _MOST_BLOCKS: Final = 256
 """The maximum number of blocks in one write."""

@@ -11,12 +11,10 @@ import trio
 
 from p2pledger.engine.application import BlockSignal
 from p2pledger.engine.directory.config import KEY_FILE
-from p2pledger.engine.server.children import end_child, module_command, open_child
+from p2pledger.engine.server.hosting.children import end_child, module_command, open_child
 from p2pledger.engine.signers.encrypted import environment_for
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.text.parsers import parse_json
-
-__all__ = ["keep_index"]
 
 _BACKOFF_S: Final = Backoff(0.5, 60.0)
 """The pauses before a restart. They grow until a process has run for longer than their limit."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
 from p2pledger.engine.ledger.books import Readable
@@ -40,7 +40,7 @@ from p2pledger.market.overview import views
 from p2pledger.market.overview.identifiers import arguments_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.days import calendar_of, close_of
-from p2pledger.market.reading.readers import NotEntitled, Reader
+from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -48,11 +48,10 @@ from p2pledger.primitives.codec import Fields, Value, decode_trusted
 from p2pledger.primitives.responses.executions import BookBars, BookTrades
 from p2pledger.primitives.responses.history import INDEX_FALLBACK_CODES, UNKNOWN_TRADING_ORDER, Moment
 from p2pledger.primitives.responses.identifiers import MAX_MATCHES, Identifiers
+from p2pledger.primitives.responses.packing import pack
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled, pack
+from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled
 from p2pledger.primitives.text.dates import day_of_text
-
-__all__ = ["NotKept", "Past"]
 
 _NO_KEY: Final = bytes(32)
 """The placeholder key of a reader that has none."""
@@ -359,6 +358,3 @@ class Past:
                 if len(lines) == _MAX_LINES:
                     break
         return lines
-
-
-add_released_names(__name__)

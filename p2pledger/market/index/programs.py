@@ -14,15 +14,16 @@ from p2pledger.market.features.programs.host import SYSTEM_STATE, ZERO
 from p2pledger.market.features.programs.rows import File, FileRow, file_key
 from p2pledger.market.features.programs.running import Inputs, environment_of
 from p2pledger.market.features.programs.trials import MAX_FIRST_STEP, PageFull, Tracer
+from p2pledger.market.history.packed import MOST_IN_BLOCK
 from p2pledger.market.history.program_streams import PROGRAM_STREAMS, program_stream
-from p2pledger.market.index.reader import MOST_IN_BLOCK, IndexReader
+from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.programs import address_of
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.programs import ProgramRun, ProgramRuns, ProgramTrace, RunLine
-from p2pledger.primitives.responses.views import unpack
 
 _CURSOR: Final = Struct(">QI")
 """The format of a page cursor: the height of the page's last run, and its position in that block's stream."""

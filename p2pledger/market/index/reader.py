@@ -16,8 +16,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.server.resources import cache_kib
+from p2pledger.engine.server.loop.resources import cache_kib
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.market.history.packed import MOST_IN_BLOCK, PLACE_BYTES, RECENT
 from p2pledger.market.index.layer import BEHIND_ALL, Layer
@@ -29,20 +28,6 @@ from p2pledger.primitives.codec import Value, decode_trusted
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, BlockEntries, OutcomeLine
 from p2pledger.primitives.responses.storage import Pruned
-
-__all__ = [
-    "APPLICATION_ID",
-    "CACHE_KIB",
-    "INDEX_FILE",
-    "INDEX_FORMAT",
-    "MOST_IN_BLOCK",
-    "PLACE_BYTES",
-    "IndexReader",
-    "PastState",
-    "first_bits",
-    "told",
-    "unfit",
-]
 
 _T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
@@ -530,6 +515,3 @@ class PastState:
         if not self._index.has_recent(self.height):
             raise Pruned(f"the look-up table of height {self.height}", self.height + 1)
         return found
-
-
-add_released_names(__name__)

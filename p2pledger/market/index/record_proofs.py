@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.feature import NotApplicable, StatusEvents
@@ -19,7 +20,7 @@ from p2pledger.market.history import marks
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import belongs, record_named, retired_at, trade_day_at
 from p2pledger.market.reading.access import NoView, Reading
-from p2pledger.market.reading.readers import NotEntitled, Reader
+from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.kernels import MerkleTree

@@ -20,10 +20,11 @@ from typing import Final
 
 import trio
 
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Readable, validators_in_force
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.engine.network.admission import NON_MEMBER_REFUSAL, Admission
-from p2pledger.engine.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
+from p2pledger.engine.network.events import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
 from p2pledger.engine.network.queries import answer_or_fail
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
@@ -35,7 +36,7 @@ from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.record_proofs import part_of
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.access import NoView
-from p2pledger.market.reading.readers import NotEntitled, OutdatedRights
+from p2pledger.market.reading.readers import OutdatedRights
 from p2pledger.market.serving.queries import OF_ANY_STATE, answer_about
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, Query, decode_message
@@ -56,8 +57,6 @@ from p2pledger.primitives.responses.history import (
 )
 from p2pledger.primitives.responses.queries import Reply, ViewAnswer
 from p2pledger.primitives.responses.storage import Pruned
-
-__all__ = ["Service"]
 
 _MOST_OPEN: Final = 64
 """The maximum number of open queries per session. Further ones are refused with ``busy``."""

@@ -38,30 +38,33 @@ from p2pledger import core
 from p2pledger.engine import system
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import estimate_trade_rows, stored_table
-from p2pledger.engine.server.resources import cache_kib
+from p2pledger.engine.server.loop.resources import cache_kib
 from p2pledger.engine.storage.files import set_aside
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.market.history.packed import JOURNAL, RECENT, ROOTS, SUBTREES, Packed, packed_of
+from p2pledger.market.history.packed import (
+    JOURNAL,
+    MOST_IN_BLOCK,
+    PLACE_BYTES,
+    RECENT,
+    ROOTS,
+    SUBTREES,
+    Packed,
+    packed_of,
+)
 from p2pledger.market.index import run_writer, upgrade
 from p2pledger.market.index.legacy_layer import LegacyLayer
-from p2pledger.market.index.queries import Queries
+from p2pledger.market.index.queries import Queries, told
 from p2pledger.market.index.reader import (
     APPLICATION_ID,
     INDEX_FILE,
     INDEX_FORMAT,
-    MOST_IN_BLOCK,
-    PLACE_BYTES,
     RECENT_MARK,
     IndexReader,
-    PastState,
-    told,
     unfit,
 )
 from p2pledger.market.index.runs import merged
 from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
 from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
-
-__all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
 
 _GATHERED: Final = 4_096
 """The number of new transactions after which a look-up run is written. Until then, look-ups scan their blocks."""

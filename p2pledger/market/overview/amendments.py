@@ -52,7 +52,8 @@ from p2pledger.primitives.market.trading import BookPhase, SetBook, book_id
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.amendments import MAX_QUERY_BYTES, AmendedTerms
 from p2pledger.primitives.schema.amendments import encode_terms, key_fields
-from p2pledger.primitives.schema.forms import Blob, Number, Switch, read_fields
+from p2pledger.primitives.schema.fields import Blob, Number, Switch
+from p2pledger.primitives.schema.forms import read_fields
 
 # The terms ------------------------------------------------------------------------------------------------------------
 

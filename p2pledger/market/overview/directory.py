@@ -20,11 +20,10 @@ from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, asset_text, nearest_name
+from p2pledger.primitives.responses.directory import Directory, DirectoryLine, KeeperLine, Readers, Signers
 from p2pledger.primitives.responses.labels import MAX_LABELS, LabelLine, Labels
-from p2pledger.primitives.responses.views import Directory, DirectoryLine, KeeperLine, Readers, Signers
-from p2pledger.primitives.schema.forms import Blob, ListOf, Operation
-
-__all__ = ["directory", "readers", "signers"]
+from p2pledger.primitives.schema.fields import Blob
+from p2pledger.primitives.schema.forms import ListOf, Operation
 
 IDENTIFIERS: Final = ListOf("identifiers", Blob("identifier", 16, 32), 1, MAX_LABELS)
 _MAX_SCANNED_PARTIES: Final = 5_000

@@ -26,12 +26,13 @@ from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.conditions.parties import holder_of, sub_accounts_of
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.holdings import queries
-from p2pledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
+from p2pledger.market.holdings.buckets import Spot, encumbrances_of, locked_by
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.market.reading.frozen import frozen_amount, frozen_share
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.pages import BeneficiariesPage, InvestorPage, PositionsPage
 from p2pledger.primitives.responses.views import (
     Beneficiaries,
@@ -43,8 +44,6 @@ from p2pledger.primitives.responses.views import (
     Positions,
     ShareLine,
 )
-
-__all__ = ["investor", "look_through_account", "positions"]
 
 MAX_LISTED_ORDERS: Final = 1_000
 """The maximum number of trading orders that a holding lists individually. The rest are summed in one line.

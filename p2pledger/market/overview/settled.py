@@ -22,8 +22,6 @@ from p2pledger.market.reading.indexes import Index, RowT, at_height
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.views import Settled, SettledLine
 
-__all__ = ["settled"]
-
 
 def settled(read: Reading, fields: Fields) -> Settled:
     """Return a page of the movements that settled in a block and that the reader may see, after the first ``skip``."""

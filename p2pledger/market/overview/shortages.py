@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.market.reading.shortfalls import short_line
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
+from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.responses.views import Shortages
-
-__all__ = ["short_line", "shortages"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 def shortages(read: Reading, fields: Fields) -> Shortages:

@@ -15,8 +15,6 @@ from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.responses.pages import TasksPage
 from p2pledger.primitives.responses.views import TaskLine, Tasks
 
-__all__ = ["tasks"]
-
 _PAGE: Final = 5_000
 """The maximum number of tasks on one page.
 

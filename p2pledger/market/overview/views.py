@@ -10,7 +10,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.parameters_in_force import spec_in_force
 from p2pledger.market.catalogue import FEATURES
@@ -34,13 +34,13 @@ from p2pledger.market.reading import budget
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.guests import GUEST_VIEWS, INVITED_VIEWS
-from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
+from p2pledger.market.reading.readers import Reader, Tells
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
 from p2pledger.primitives.responses.amendments import MAX_QUERY_BYTES
 from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES
-from p2pledger.primitives.responses.views import MAX_RESPONSE_BYTES, pack
+from p2pledger.primitives.responses.packing import MAX_RESPONSE_BYTES, pack
 from p2pledger.primitives.schema.fields import (
     Account,
     AssetName,
@@ -50,8 +50,6 @@ from p2pledger.primitives.schema.fields import (
     Text,
 )
 from p2pledger.primitives.schema.forms import ListOf
-
-__all__ = ["ARGUMENTS", "VIEWS", "NoView", "view"]
 
 _OPERATIONS: Final = ListOf("operations", Blob("operation", 1, 65_536), 1, 256)
 _ALL: Final = (
@@ -149,6 +147,3 @@ def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
     fields = Fields(arguments, what=f"view {name}", count=count)
     state = budget.Budgeted(read.version, name, budget.MAX_ROWS)
     return respond(Reading(state, read.block, read.reader, read.scope), fields)
-
-
-add_released_names(__name__)

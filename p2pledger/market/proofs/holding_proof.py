@@ -38,18 +38,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import asset_text
 
-__all__ = [
-    "MAX_HOLDING_PROOF_BYTES",
-    "HoldingProof",
-    "ProvedHolding",
-    "check_holding",
-    "holding_under",
-    "owner_in",
-    "proved_owner",
-    "proved_row",
-    "rows_to_prove",
-]
-
 MAX_HOLDING_PROOF_BYTES: Final = MAX_FINALITY_BYTES + 8 * 1024 * 1024
 _ROWS: Final = 6
 _OWNERS: Final = 3

@@ -1,8 +1,1 @@
 """The base of all views: the reading context and the reader's entitlements."""
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

@@ -8,7 +8,6 @@ from heapq import merge
 from itertools import groupby
 from typing import Any, Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
@@ -32,8 +31,6 @@ from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["PAGE", "NoView", "Reading", "operations_of", "optional"]
 
 RowT = TypeVar("RowT", bound=Row)
 
@@ -252,6 +249,3 @@ def optional(fields: Fields, name: str, width: int = 32) -> bytes:
     if value and len(value) != width:
         raise PeerFault(f"{name} has {len(value)} bytes, but must have {width} or be empty", code="malformed")
     return value
-
-
-add_released_names(__name__)

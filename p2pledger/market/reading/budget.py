@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.responses.views import pack
+from p2pledger.primitives.responses.packing import pack
 from p2pledger.primitives.schema.fields import Blob
 
 T = TypeVar("T")

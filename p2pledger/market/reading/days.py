@@ -16,8 +16,6 @@ from p2pledger.engine.ledger.tables import Register
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
 
-__all__ = ["calendar_of", "close_of"]
-
 
 def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None) -> CalendarRow:
     """Return the calendar that defines when a day ends in ``register``, a 4-byte code; if empty, in the whole network.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from p2pledger.market.conditions.held import holds_on
-from p2pledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
+from p2pledger.market.conditions.order_effects import EVERYTHING, rows_over
+from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.reading.access import Reading

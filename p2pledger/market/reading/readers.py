@@ -45,9 +45,8 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
 from p2pledger.engine.ledger.parameters_in_force import KEYS
@@ -73,24 +72,8 @@ from p2pledger.market.reading.redaction import Filtered, Redacted, Unlisted
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import genesis_account_id
-
-__all__ = [
-    "ENTITLED",
-    "QUERIES",
-    "READERS",
-    "TABLES",
-    "NotEntitled",
-    "Reader",
-    "Tells",
-    "is_closed",
-    "keepers_of",
-    "wants_closed",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+from p2pledger.primitives.schema.properties import Role
 
 READERS: Final = "readers"
 """The topic of the claim by which a register's keeper votes to close the network."""

@@ -12,7 +12,8 @@ from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.escrow import FulfilEscrow
-from p2pledger.primitives.schema.forms import Account, AssetName, ListOf, Operation, Record, SchemaFields
+from p2pledger.primitives.schema.fields import Account, AssetName
+from p2pledger.primitives.schema.forms import ListOf, Operation, Record, SchemaFields
 
 
 def concerns(reader: Reader, data: bytes) -> bool:

@@ -11,8 +11,6 @@ import pyarrow.parquet
 
 from p2pledger.oversight.data.columns import Column, Kind, Row
 
-__all__ = ["batch_of", "read_parquet", "schema_of", "values_of", "write_parquet"]
-
 _TYPES: Final = {
     Kind.INTEGER: pyarrow.int64(),
     Kind.TEXT: pyarrow.string(),

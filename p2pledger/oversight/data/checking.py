@@ -29,8 +29,6 @@ from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.names import asset_id
 
-__all__ = ["check_part", "compare", "indexed", "ledger_parts", "stored"]
-
 _NO_KEY: Final = bytes(32)
 _RECORDS_AT_ONCE: Final = 256
 _CORRECTED: Final = (("reason", "CYCL", "OTHR"), ("reason", "FUTU", "OTHR"))

@@ -7,10 +7,6 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final, TypeAlias
 
-from p2pledger.primitives.text.amounts import decimal_text
-
-__all__ = ["COLUMNS", "SCHEMA_VERSION", "Column", "Kind", "Row", "decimal_text"]
-
 SCHEMA_VERSION: Final = 1
 """The version of the exported tables' schema. It rises whenever a table gains, loses or changes a column."""
 

@@ -19,8 +19,6 @@ from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.service_stores import StoreSchema, open_service_store
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["EXCEPTIONS_FILE", "Acknowledgement", "ExceptionsList", "Finding"]
-
 EXCEPTIONS_FILE: Final = "audit-exceptions.db"
 _FORMAT: Final = 1
 _APPLICATION_ID: Final = int.from_bytes(b"p2lx", "big")

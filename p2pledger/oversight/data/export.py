@@ -36,8 +36,6 @@ from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import decode_text
 
-__all__ = ["BLOCKS_A_FILE", "Manifest", "Part", "export", "parts_in", "whole_file"]
-
 BLOCKS_A_FILE: Final = 1_000
 MANIFEST_FILE: Final = "_export.json"
 FOLLOW_FOLDER: Final = "_follow"

@@ -17,8 +17,6 @@ from p2pledger.primitives.text.csv_writer import text_cell
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.parsers import CsvRows, parse_json
 
-__all__ = ["FORMATS", "as_read", "csv_lines", "json_lines", "read", "text_cell", "write"]
-
 FORMATS: Final = ("parquet", "csv", "jsonl")
 
 _TEXTS: Final[Mapping[Kind, Callable[[int], str]]] = {Kind.TIME: lru_cache(1_024)(time_text), Kind.DAY: day_text}

@@ -10,8 +10,6 @@ from typing import NamedTuple
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.responses.history import ENTRY_KINDS, MovementEntry
 
-__all__ = ["Moved", "merged"]
-
 
 class Moved(NamedTuple):
     """A stored ``MovementEntry``, preceded by its transaction's number (from 1) and its kind."""

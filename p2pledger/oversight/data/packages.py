@@ -6,8 +6,6 @@ from importlib.util import find_spec
 
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["require_packages"]
-
 
 def require_packages(what: str, *packages: str) -> None:
     """Raise InvalidInput ``missing_extra`` unless the packages of the extra ``data`` are installed."""

@@ -9,13 +9,14 @@ from collections.abc import Iterator
 from operator import itemgetter
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.features.programs.alarms import wake_up_of
-from p2pledger.market.features.programs.rows import ProgramRow, deployment_of
+from p2pledger.market.features.programs.rows import deployment_of
 from p2pledger.market.history.program_streams import PROGRAM_STREAMS
 from p2pledger.oversight.data.columns import Row
 from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.programs import ProgramRun
-from p2pledger.primitives.responses.views import unpack
 
 
 def _shows(source: Source, height: int, *accounts: bytes) -> bool:

@@ -43,8 +43,6 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.text.amounts import decimal_text
 
-__all__ = ["check_proofs", "proofs_path", "write_proofs"]
-
 _MOST_PROOFS: Final = 5
 
 

@@ -17,8 +17,6 @@ from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 
-__all__ = ["BUILT_IN", "Rule", "load_rules"]
-
 BUILT_IN: Final = Path(__file__).with_name("rules.toml")
 _FIELDS: Final = ("sql", "description", "key")
 _FORM: Final = """A rule is a line [its-name], and below it sql = "SELECT ..." (see 'p2pledger docs export-and-sql')"""

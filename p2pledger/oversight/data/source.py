@@ -21,8 +21,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.storage import Pruned
 
-__all__ = ["Owners", "Selection", "Source", "pages"]
-
 _PAGE: Final = 2_000
 _REMEMBERED: Final = 4_096
 _T = TypeVar("_T")

@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.engine import system
-from p2pledger.engine.server.children import module_command, start_child
+from p2pledger.engine.server.hosting.children import module_command, start_child
 from p2pledger.oversight.data.columns import Column, Kind
 from p2pledger.oversight.data.packages import require_packages
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -27,7 +27,6 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 if TYPE_CHECKING:
     from p2pledger.oversight.data.source import Selection
 
-__all__ = ["MOST_DISK_BYTES", "RESULT_FILE", "Limits", "Result", "Session", "too_much_memory"]
 
 RESULT_FILE: Final = "result.jsonl"
 MOST_DISK_BYTES: Final = 4 * 2**30

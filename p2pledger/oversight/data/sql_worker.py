@@ -35,8 +35,6 @@ from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.amounts import amount_of
 
-__all__ = ["main"]
-
 _PAGE: Final = 2_048
 _WRITES: Final = re.compile(r"\(\s*(insert\s+into|update\s+\S+\s+set|delete\s+from|merge\s+into)\b", re.IGNORECASE)
 """Matches a nested statement that writes, such as INSERT.

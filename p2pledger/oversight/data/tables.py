@@ -53,8 +53,6 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.text.amounts import decimal_text
 
-__all__ = ["TABLES", "DataTable", "table_named"]
-
 _OPERATIONS: Final = {code: operation_name(kind) for code, kind in OPERATIONS.items()}
 _NOTHING: Final = Holding().encode()
 _Instructed: TypeAlias = tuple[int, bytes, InstructionRow]

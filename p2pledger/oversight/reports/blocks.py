@@ -7,8 +7,6 @@ from p2pledger.market.index.past import Past
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import limits_of
 
-__all__ = ["block_at"]
-
 
 def block_at(past: Past, height: int) -> tuple[Block, list[core.Columns]]:
     """Return the final block at a height of 1 or more, and its batches in the order of execution."""

@@ -17,8 +17,6 @@ from p2pledger.oversight.reports.names import party_text
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.text.amounts import amount_of
 
-__all__ = ["Exposure", "exposures"]
-
 _DEBTS: Final = ("trades", "payments", "loans", "overdue")
 
 

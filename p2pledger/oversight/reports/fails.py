@@ -25,8 +25,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.amounts import amount_of
 
-__all__ = ["Fail", "FailGroup", "fails", "grouped"]
-
 _AGES: Final = ((0, "0 days"), (1, "1 day"), (4, "2-4 days"), (10, "5-10 days"))
 _NO_CAUSES: Final = (IsoReason.CANI, IsoReason.CYCL, IsoReason.FUTU, IsoReason.NONE)
 """The reason codes, such as a cancellation request, that replace a fail's real cause in its row.

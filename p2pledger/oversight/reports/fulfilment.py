@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final, NamedTuple, Protocol
 
-from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
 from p2pledger.market.features.settlement.rows import LegRow, Settlement, legs_of
@@ -24,6 +24,7 @@ from p2pledger.oversight.reports.instructions import Found, Instructions
 from p2pledger.oversight.reports.successors import agreed_legs
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.responses.matching import NOVATED
 
 
 class Fulfilment(NamedTuple):

@@ -16,8 +16,6 @@ from p2pledger.primitives.names import genesis_account_id, node_names
 from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 
-__all__ = ["KnownNames", "names_of"]
-
 _MAX_LIST_LENGTH: Final = 4_096
 """A longer list may contain too many possible names to look them up."""
 

@@ -17,8 +17,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.text.dates import DAY_MS
 
-__all__ = ["Credit", "Ended", "Figures", "Position", "Trade", "figures_of", "funding_for", "nets_of"]
-
 Position: TypeAlias = tuple[bytes, bytes]
 """The key of a position: (asset, account)."""
 

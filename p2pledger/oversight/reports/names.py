@@ -13,9 +13,6 @@ from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text, suggest_account, suggest_name
 from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS, UNGUESSABLE_DIGITS
-from p2pledger.primitives.text.amounts import amount_of
-
-__all__ = ["amount_of", "find_assets", "find_party", "party_text"]
 
 
 def party_text(books: Books, account: bytes) -> str:

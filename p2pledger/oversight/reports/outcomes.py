@@ -8,8 +8,6 @@ from collections.abc import Callable
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Settlement
 from p2pledger.market.index.past import Past
 
-__all__ = ["Timeline", "is_failing"]
-
 
 def is_failing(row: InstructionRow) -> bool:
     """Return whether an instruction's last settlement attempt failed.

@@ -14,8 +14,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
-__all__ = ["height_of", "period_of", "reading_at"]
-
 _NEAR_HEIGHTS: Final = 1_000_000
 """How many blocks above the newest one a number such as 20260302 is still read as a height, not as a date.
 

@@ -48,8 +48,6 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry, trade_id
 from p2pledger.primitives.text.amounts import amount_of
 
-__all__ = ["Trade", "trades"]
-
 _PRICE_DECIMALS: Final = 8
 _MAX_CACHED: Final = 65_536
 _SALE_CAUSES: Final = BusinessCause.TRADE_SALE, BusinessCause.TRADE_PURCHASE

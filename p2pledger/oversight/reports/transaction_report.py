@@ -25,8 +25,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text, time_text
 
-__all__ = ["FIELDS", "ReportField", "ReportedTrade", "transaction_report"]
-
 
 @dataclass(frozen=True, slots=True)
 class ReportField:

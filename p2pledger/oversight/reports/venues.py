@@ -14,7 +14,7 @@ from itertools import chain
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.server.timings import read_timing
+from p2pledger.engine.server.observability.timings import read_timing
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import first_attempt_ms
 from p2pledger.market.features.settlement.rows import Moment
@@ -24,10 +24,8 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline
-from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.market.instructions import Origin
-
-__all__ = ["VenueTimes", "venue_times"]
 
 _LIVE_MS: Final = 60_000
 """The delay, in ms, after a block's time beyond which a node is assumed to have been catching up.

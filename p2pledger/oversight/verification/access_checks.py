@@ -12,7 +12,7 @@ from p2pledger.client.access.access_settings import ACCESS_PARAMETERS, describe_
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.directory import CARD_FILE
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.preparing.names import rows_of_kind
 from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.primitives.chain.parameters import Parameters

@@ -20,7 +20,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections.pos import stake_of
 from p2pledger.engine.ledger.tables import Holding, Native, Table
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.server.store_copies import readable_store_directory
+from p2pledger.engine.server.store.store_copies import readable_store_directory
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement
@@ -32,8 +32,6 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.amounts import amount_text
-
-__all__ = ["Branch", "Divergence", "DoubleSigner", "HoldingLine", "TradeLine", "compare_stores"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,8 +12,8 @@ from typing import Final
 
 from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, build_validator_proof, check_finality
-from p2pledger.engine.server.anchor import headers_to_certificate, stored_validator_proofs
-from p2pledger.engine.server.store_copies import readable_store_directory
+from p2pledger.engine.server.store.anchor import headers_to_certificate, stored_validator_proofs
+from p2pledger.engine.server.store.store_copies import readable_store_directory
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
 from p2pledger.oversight.verification.walk import closing_of, walk

@@ -12,8 +12,8 @@ from typing import Any, Final
 from p2pledger import core
 from p2pledger.engine.directory.config import CONFIG_FILE, SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.server.disk_usage import bytes_on_disk
-from p2pledger.engine.server.resources import read_memory, state_cache_bytes
-from p2pledger.engine.server.usage_log import Usage, read_usage
+from p2pledger.engine.server.loop.resources import read_memory, state_cache_bytes
+from p2pledger.engine.server.observability.usage_log import Usage, read_usage
 from p2pledger.primitives.errors import P2PLedgerError
 
 _DAY_S: Final = 86_400

@@ -17,8 +17,8 @@ from typing import Any
 from p2pledger import core
 from p2pledger.engine import system
 from p2pledger.engine.network.transport.sessions import MAX_SESSIONS
-from p2pledger.engine.server.open_files import NEEDED_FILES, open_file_limits
-from p2pledger.engine.server.resources import processor_count
+from p2pledger.engine.server.hosting.open_files import NEEDED_FILES, open_file_limits
+from p2pledger.engine.server.loop.resources import processor_count
 from p2pledger.primitives.errors import InvalidInput
 
 

@@ -16,9 +16,9 @@ from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
 from p2pledger.engine.directory.config import INDEX_FOLDER, KEY_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts, host_and_port
 from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health, PeerPerformance
-from p2pledger.engine.server.journal import last_message, logged_events
+from p2pledger.engine.server.integrity.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
+from p2pledger.engine.server.observability.journal import last_message, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
-from p2pledger.engine.server.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
 from p2pledger.engine.storage.batch_files import find_lost_files
 from p2pledger.engine.storage.database import CHAIN, Connection
 from p2pledger.engine.storage.errors import DirectoryInUse, SnapshotFailed

@@ -36,10 +36,10 @@ from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.holdings import queries
 from p2pledger.oversight.verification.headers import check_header
 from p2pledger.oversight.verification.walk import genesis_step
-from p2pledger.primitives.chain.activation import RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.conversions import convert_buffer, convert_integer

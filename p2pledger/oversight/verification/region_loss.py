@@ -21,8 +21,6 @@ from p2pledger.primitives.chain.validators import Validators, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.display import escape_invisible
 
-__all__ = ["region_check"]
-
 _ANSWER_S: Final = 20.0
 
 

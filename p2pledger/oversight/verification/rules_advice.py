@@ -9,7 +9,7 @@ import trio
 
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.retired import fetch_retention_status
+from p2pledger.client.api.reading.retired import fetch_retention_status
 from p2pledger.cluster.rules import rules_standing
 from p2pledger.engine.directory.config import GENESIS_FILE
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate

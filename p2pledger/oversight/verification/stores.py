@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import core
-from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
+from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore, replay_cache_bytes
-from p2pledger.engine.server.store_copies import readable_store_directory
+from p2pledger.engine.server.store.store_copies import readable_store_directory
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.snapshots import Snapshots
@@ -26,8 +26,7 @@ from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
 from p2pledger.primitives.applications.code import reload_code
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-
-__all__ = ["Audit", "audit_store"]
+from p2pledger.primitives.names import suggest_name
 
 DAMAGE_HINT: Final = (
     "Delete nothing. After a start, a node looks for damaged blocks and snapshots and repairs them from its peers; "

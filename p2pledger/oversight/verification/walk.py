@@ -21,8 +21,8 @@ from p2pledger.engine.node.batch_makers import BatchMakers
 from p2pledger.engine.node.batches import BadBatch, HeldBatch, check_batch
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.proposals import find_batches_fault
-from p2pledger.engine.server.anchor import check_blocks, final_block, load_verified_state
 from p2pledger.engine.server.state_store import StateStore
+from p2pledger.engine.server.store.anchor import check_blocks, final_block, load_verified_state
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -33,8 +33,6 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-
-__all__ = ["Step", "closing_of", "genesis_step", "walk"]
 
 _SIGNED_BY_VOTES = "simplex"
 

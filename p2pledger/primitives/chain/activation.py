@@ -14,8 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
+from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import RULES_TAG
@@ -23,8 +22,6 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.schema.field_types import Approval
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 from p2pledger.primitives.schema.properties import VALIDATION_ARTICLE, Command
-
-__all__ = ["FIRST_RULES", "NEWEST_RULES", "RULES_VERSIONS", "ActivateRules", "rules_message"]
 
 _MAX_APPROVALS: Final = 1_024
 
@@ -69,6 +66,3 @@ class ActivateRules(Operation):
         message = rules_message(network_id, version, epoch)
         signed = {keypair.public_key: keypair.sign(message) for keypair in keypairs}
         return cls(version, epoch, tuple(sorted(signed.items())))
-
-
-add_released_names(__name__)

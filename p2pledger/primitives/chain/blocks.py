@@ -6,14 +6,13 @@ from dataclasses import field
 from typing import Final
 
 from p2pledger import core
-from p2pledger.primitives.chain.activation import FIRST_RULES, is_possible_version
+from p2pledger.primitives.chain.activation import is_possible_version
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG, BLOCK_TAG, SEAL_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["MAX_BLOCK_BYTES", "MAX_PROOF_BYTES", "PROTOCOL_VERSION", "Block", "Header", "sign_batch"]
 
 PROTOCOL_VERSION: Final = FIRST_RULES
 """The default rules version of a genesis. Blocks have this version until a later one comes into force."""

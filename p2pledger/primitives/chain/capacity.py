@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import PublicKey
 from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
-
-__all__ = ["AttestLatency", "AttestationLine", "Capacity", "CapacityDecision", "ParameterLine"]
 
 MAX_LATENCY_MS: Final = 86_400_000
 
@@ -89,6 +86,3 @@ class Capacity:
     attestations: tuple[AttestationLine, ...]
     decisions: tuple[CapacityDecision, ...]
     parameters: tuple[ParameterLine, ...]
-
-
-add_released_names(__name__)

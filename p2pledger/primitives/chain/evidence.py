@@ -24,7 +24,6 @@ from enum import IntEnum
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Vote, VoteKind
@@ -32,8 +31,6 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import SEAL_TAG
-
-__all__ = ["MAX_STATEMENT_BYTES", "Evidence", "EvidenceKind", "check_evidence", "confirmed_heights", "sealed_header"]
 
 MAX_STATEMENT_BYTES: Final = 1_024
 """The maximum size of a signed vote or a sealed header."""
@@ -187,6 +184,3 @@ def _contradicting_seals(
     if core.verify_batch(header.proposer * 2, seal + rival_seal, messages) != b"\x01\x01":
         return "bad_signature"
     return Equivocator(header.proposer, header.epoch, EvidenceKind.SEALS, header.view)
-
-
-add_released_names(__name__)

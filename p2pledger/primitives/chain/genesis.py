@@ -32,30 +32,17 @@ from itertools import accumulate
 from types import MappingProxyType
 from typing import Final
 
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.parameters import OPTIONAL_GROUPS, Parameters
 from p2pledger.primitives.chain.restarts import MAX_RESTARTS, Restart
 from p2pledger.primitives.chain.validators import Validator, Validators
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.hashing import GENESIS_TAG, tagged_hash
 from p2pledger.primitives.names import account_of_key, genesis_account_id, register_code
 from p2pledger.primitives.policies import Policy
-
-__all__ = [
-    "ENGINES",
-    "PROFILES",
-    "ROLES",
-    "Genesis",
-    "Member",
-    "Money",
-    "Register",
-    "Stake",
-    "default_engine",
-]
 
 PROFILES: Final = ("public", "private", "consortium")
 ENGINES: Final = ("simplex", "pow", "pos", "dpos", "poa")

@@ -12,7 +12,6 @@ from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -30,56 +29,6 @@ from p2pledger.primitives.schema.forms import (
     values_of,
     within,
 )
-
-__all__ = [
-    "MAX_ADDRESSES",
-    "MAX_MESSAGE_BYTES",
-    "MAX_PAYLOAD_BYTES",
-    "MAX_PAYLOAD_IDS",
-    "MAX_SMALL_PAYLOAD_BYTES",
-    "MAX_WITNESSES",
-    "PIECE_BYTES",
-    "RELAY_NAME_BYTES",
-    "Addresses",
-    "Answer",
-    "BatchHead",
-    "BatchMessage",
-    "BlockMessage",
-    "Branch",
-    "CertificateMessage",
-    "Chain",
-    "Confirmation",
-    "Follow",
-    "HavePayloads",
-    "MarkedAnswer",
-    "MeshLink",
-    "Message",
-    "MissingBatches",
-    "Payload",
-    "PayloadHead",
-    "Piece",
-    "Probe",
-    "Progress",
-    "ProgressStatus",
-    "ProposalMessage",
-    "Query",
-    "Settled",
-    "Status",
-    "Submit",
-    "Submitted",
-    "VoteMessage",
-    "WantAddresses",
-    "WantBatches",
-    "WantBlocks",
-    "WantBranch",
-    "WantCertificates",
-    "WantChain",
-    "WantPayload",
-    "WantPieces",
-    "batch_head_id",
-    "decode_message",
-    "payload_id",
-]
 
 MAX_MESSAGE_BYTES: Final = 1_048_576
 MAX_SMALL_PAYLOAD_BYTES: Final = 16_384
@@ -681,6 +630,3 @@ def decode_message(payload: bytes, types: Mapping[int, type[Message]] = _MESSAGE
         return kind(*values[1:])
     fields = Fields(values, what=kind.__name__, count=kind.count, version=kind.type)
     return kind.read(fields)
-
-
-add_released_names(__name__)

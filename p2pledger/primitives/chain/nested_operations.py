@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from p2pledger.primitives.chain.transactions import Operation, decode_operation
+from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.drafts import PostDraft
+from p2pledger.primitives.schema.forms import Operation
 
 
 def with_drafts_expanded(operations: Iterable[Operation]) -> Iterator[Operation]:

@@ -11,14 +11,11 @@ from functools import lru_cache
 from typing import Annotated, Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.schema.forms import since
-
-__all__ = ["BATCH_OVERHEAD_BYTES", "Parameters", "limits_of"]
 
 MAX_GAS: Final = 3_000_000
 """The maximum sum of the gas limits in one transaction."""
@@ -276,6 +273,3 @@ def limits_of(parameters: Parameters) -> core.Limits:
 
 
 _make_limits: Final = lru_cache(maxsize=16)(core.Limits)
-
-
-add_released_names(__name__)

@@ -11,20 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = [
-    "SEAL_KIND",
-    "BatchRecord",
-    "BlockRecord",
-    "CertificateRecord",
-    "FinalRecord",
-    "ReceiptsRecord",
-    "Record",
-    "VoteRecord",
-    "must_be_durable",
-]
 
 LAZY_WRITE_DELAY_MS: Final = 50
 """The longest delay before records that nothing waits for are written to disk."""
@@ -127,6 +114,3 @@ class DeletionRecord(Record):
 def must_be_durable(records: Iterable[Record]) -> bool:
     """Return whether later messages must wait until these records are durable."""
     return VoteRecord in map(type, records)
-
-
-add_released_names(__name__)

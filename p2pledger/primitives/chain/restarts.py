@@ -37,7 +37,6 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import MAX_BLOCK_BYTES, Block, Header
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import Fields, Value, encode
@@ -160,6 +159,3 @@ class Restart:
             approval = Fields(row, what="approval", count=2)
             approvals.append((approval.binary("key", 32), approval.binary("signature", 64)))
         return cls(blocks, Validators(blocks[-1].header.epoch, tuple(seats)), record_hash, tuple(approvals))
-
-
-add_released_names(__name__)

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.bundles import MAX_PATH_HASHES, build_bundle, bundle_message
 from p2pledger.primitives.chain.capacity import AttestLatency
@@ -48,31 +47,6 @@ from p2pledger.primitives.schema.properties import (
     Command,
     Work,
 )
-
-__all__ = [
-    "OPERATIONS",
-    "Define",
-    "Issue",
-    "Lock",
-    "Open",
-    "Operation",
-    "Pay",
-    "Redeem",
-    "Release",
-    "Report",
-    "SetFinality",
-    "SetPolicy",
-    "SetValidators",
-    "SignedTransaction",
-    "Stake",
-    "Transaction",
-    "Transfer",
-    "Unstake",
-    "approval_message",
-    "decode_operation",
-    "delivery_versus_payment",
-    "read_operation",
-]
 
 _MAX_OPERATION_CODE: Final = 255
 """The highest operation code. Object identifiers and the table of work charges give a code one byte."""
@@ -605,6 +579,3 @@ def delivery_versus_payment(
 ) -> Sequence[Operation]:
     """Return the two legs of a trade: securities to the buyer, and money to the seller. Put both in one transaction."""
     return (Transfer(seller, buyer, security, quantity), Transfer(buyer, seller, money, price))
-
-
-add_released_names(__name__)

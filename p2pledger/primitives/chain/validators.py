@@ -11,15 +11,12 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Annotated
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.hashing import VALIDATORS_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import PublicKey
 from p2pledger.primitives.schema.forms import SchemaRecord, within
-
-__all__ = ["Validator", "Validators", "quorum_of"]
 
 
 def max_faulty_weight(total_weight: int) -> int:
@@ -99,6 +96,3 @@ class Validators:
                 raise ValueError(f"signer {signer} is repeated or out of range")
             seen.add(signer)
         return sum(self.members[signer].weight for signer in seen)
-
-
-add_released_names(__name__)

@@ -14,8 +14,6 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import VOTE_TAG, ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["Certificate", "Vote", "VoteKind", "vote_message"]
-
 _MAX_VOTE_BYTES: Final = 256
 _MAX_SIGNERS: Final = 1_024
 _MAX_CERTIFICATE_BYTES: Final = 98_304

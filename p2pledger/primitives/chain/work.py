@@ -22,12 +22,9 @@ from functools import cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.transactions import Transfer, all_operations
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.schema.forms import Operation, operation_name
-
-__all__ = ["COSTS", "DEFAULT_WORK", "TRANSACTION_WORK", "WORK"]
 
 SCHEDULED_TASK_WORK: Final = 400
 """The work that one unit of a block's budget for scheduled tasks (``due_per_block``) stands for."""
@@ -159,6 +156,3 @@ else:
         if name in ("COSTS", "WORK"):
             return cost_tables(NEWEST_RULES) if name == "COSTS" else _declared_work()
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-add_released_names(__name__)

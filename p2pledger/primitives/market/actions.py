@@ -17,16 +17,6 @@ from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import SERVICING_ARTICLE, Amends, Command, Work
 from p2pledger.primitives.text.rates import NO_RATE
 
-__all__ = [
-    "ACTION_OPERATIONS",
-    "ActionKind",
-    "AnnounceAction",
-    "FundAction",
-    "Rounding",
-    "ServiceBond",
-    "WithdrawAction",
-]
-
 
 @added_in(5, "AMORTISATION", "RIGHTS", "REORGANISATION")
 class ActionKind(IntEnum):

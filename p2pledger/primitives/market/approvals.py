@@ -13,7 +13,8 @@ from p2pledger.primitives.hashing import APPROVAL_STEP_TAG, APPROVAL_TAG, tagged
 from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, MAX_DRAFT_OPERATIONS
 from p2pledger.primitives.policies import MAX_POLICY_KEYS
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import Blob, Operation, within
+from p2pledger.primitives.schema.fields import Blob
+from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 MAX_STEPS: Final = 10_000

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-__all__ = ["Bucket"]
-
 
 class Bucket(IntEnum):
     """The part of a holding in which units are kept. The numbers are stored, and never change their meaning."""

@@ -20,8 +20,7 @@ from typing import Final, NamedTuple
 from p2pledger import core
 from p2pledger._reference.evm.frames import WORD, jump_destinations
 from p2pledger._reference.evm.instructions import INSTRUCTIONS
-from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import InvalidInput
 
 LEDGER_FUNCTIONS: Final[Mapping[str, Gate | None]] = {

@@ -11,7 +11,6 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
@@ -27,19 +26,6 @@ from p2pledger.primitives.schema.field_types import (
 )
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, SchemaRecord, limit_raised, since, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role
-from p2pledger.primitives.text.dates import NO_OFFSET
-
-__all__ = [
-    "AS_ON_OTHER_DAYS",
-    "CALENDAR_OPERATIONS",
-    "NO_OFFSET",
-    "CloseDay",
-    "HalfDay",
-    "Lateness",
-    "OffsetChange",
-    "ReopenDay",
-    "SetCalendar",
-]
 
 AS_ON_OTHER_DAYS: Final = 1_440
 """The ``settlement_minute`` of a half-day that has no settlement time of its own."""
@@ -183,6 +169,3 @@ class ReopenDay(Operation):
 
 
 CALENDAR_OPERATIONS: Final = (SetCalendar, CloseDay, ReopenDay)
-
-
-add_released_names(__name__)

@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
@@ -46,41 +45,6 @@ from p2pledger.primitives.schema.forms import (
     zero_is,
 )
 from p2pledger.primitives.schema.properties import Amends
-
-__all__ = [
-    "CHANGES",
-    "ActivateRules",
-    "AdmitMember",
-    "AdmitReader",
-    "AssetCap",
-    "CancelProposal",
-    "Change",
-    "Default",
-    "DesignateOperator",
-    "DropPermission",
-    "DropReader",
-    "ExpelMember",
-    "ForceVotes",
-    "IssueNativeMoney",
-    "LinkLedger",
-    "Method",
-    "NameSuccessor",
-    "OpenRegister",
-    "Question",
-    "ReinstateMember",
-    "RemoveOperator",
-    "SeatValidator",
-    "SetArticle",
-    "SetBylaw",
-    "SetParameter",
-    "SetPermission",
-    "SetRoles",
-    "SetVotingRule",
-    "UnlinkLedger",
-    "UnseatValidator",
-    "change_name",
-    "decode_change",
-]
 
 _DAY_S: Final = 86_400
 
@@ -475,6 +439,3 @@ def decode_change(data: bytes) -> Change:
     values = schema_history_of(kind).fill_defaults(values, change_name(kind), skip=1)
     change: Change = reader_of(kind)(Fields(values[1:], what=change_name(kind), count=len(schema_of(kind))))
     return change
-
-
-add_released_names(__name__)

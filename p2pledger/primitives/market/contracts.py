@@ -15,19 +15,6 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, since, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 
-__all__ = [
-    "CONTRACT_OPERATIONS",
-    "AgreeContract",
-    "AgreeMargin",
-    "Eligible",
-    "EndContract",
-    "ExerciseContract",
-    "PublishValue",
-    "ReleaseCollateral",
-    "SecureContract",
-]
-
-
 _CONTRACTS_ARTICLE: Final = ArticleTerms(6, "owners make contracts, and publishers tell them prices")
 
 

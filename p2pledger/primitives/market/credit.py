@@ -13,8 +13,6 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
-__all__ = ["CREDIT_OPERATIONS", "CommitUnits", "EndLimit", "LimitKind", "ReleaseUnits", "ReserveUnits", "SetLimit"]
-
 
 class LimitKind(IntEnum):
     """The kind of limit. The numbers are stored in operations and keys, and never change their meaning."""

@@ -8,17 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import Account, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import Blob, Operation, since, within
+from p2pledger.primitives.schema.fields import Blob
+from p2pledger.primitives.schema.forms import Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["DRAFT_OPERATIONS", "DeclineDraft", "ExecuteDraft", "PostDraft", "SignDraft"]
 
 MAX_DRAFT_OPERATIONS: Final = 32
 MAX_DRAFT_BYTES: Final = 32_768
@@ -149,6 +147,3 @@ def without_stamp(operations: Iterable[Operation]) -> tuple[Operation, ...]:
 
 DRAFT_OPERATIONS: Final = (PostDraft, SignDraft, ExecuteDraft, DeclineDraft)
 """The operations of posted drafts, with codes 45 to 48."""
-
-
-add_released_names(__name__)

@@ -14,8 +14,6 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Command, Work
 
-__all__ = ["ESCROW_OPERATIONS", "FulfilEscrow", "OpenEscrow", "ReturnEscrow"]
-
 _MAX_SIGNERS: Final = 16
 
 

@@ -15,20 +15,6 @@ from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord,
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 
-__all__ = [
-    "EU_2017_389",
-    "FAIL_OPERATIONS",
-    "AllocateBlock",
-    "Allocation",
-    "AllowPartial",
-    "AuthorisePenalties",
-    "Categorised",
-    "PenaltyRate",
-    "SetFailRules",
-    "SettlePart",
-    "part_id",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class PenaltyRate(SchemaRecord):

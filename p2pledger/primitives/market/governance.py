@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import NODE_KEY_TAG, PROPOSAL_TAG, tagged_hash
@@ -17,18 +16,6 @@ from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, PublicKey, Reference, Salt, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
-
-__all__ = [
-    "GOVERNANCE_OPERATIONS",
-    "NO_CHANGE",
-    "CastVote",
-    "Decree",
-    "Option",
-    "PortAccount",
-    "PortHolding",
-    "Propose",
-    "WithdrawProposal",
-]
 
 MAX_OPTIONS: Final = 8
 MAX_CHANGES: Final = 64
@@ -236,6 +223,3 @@ class ReplaceNodeKey(Operation):
 
 
 GOVERNANCE_OPERATIONS: Final = (WithdrawProposal, Propose, CastVote, Decree, PortAccount, PortHolding, ReplaceNodeKey)
-
-
-add_released_names(__name__)

@@ -14,7 +14,6 @@ from hashlib import sha256
 from types import MappingProxyType, SimpleNamespace
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -24,22 +23,6 @@ from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest,
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, in_smallest_units, since, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
-
-__all__ = [
-    "INSTRUCTION_OPERATIONS",
-    "AddLegs",
-    "Affirm",
-    "AuthoriseVenue",
-    "Cancel",
-    "Instruct",
-    "Leg",
-    "LockInstruction",
-    "Origin",
-    "SetHold",
-    "Settle",
-    "legs_digest",
-    "terms_digest",
-]
 
 MAX_LEGS: Final = 2_048
 """The maximum number of legs in one instruction."""
@@ -356,6 +339,3 @@ INSTRUCTION_OPERATIONS: Final = (
     AuthoriseVenue,
     CorrectInstruction,
 )
-
-
-add_released_names(__name__)

@@ -10,25 +10,12 @@ import re
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within, zero_is
 from p2pledger.primitives.schema.properties import OWN_REGISTER_ARTICLE, Amends, ArticleTerms, Command, Role, Work
-
-__all__ = [
-    "INSTRUMENT_OPERATIONS",
-    "PARTS_PER_MILLION",
-    "Accredit",
-    "Describe",
-    "InstrumentStatus",
-    "Nature",
-    "SetHolderRules",
-    "SetStatus",
-    "SetVenue",
-]
 
 PARTS_PER_MILLION: Final = 1_000_000
 _CFI_PATTERN: Final = re.compile(r"[ECDRFOSHIJKLTM][A-Z]{5}")
@@ -206,6 +193,3 @@ class SetHolderRules(Operation):
 
 INSTRUMENT_OPERATIONS: Final = (Describe, SetStatus, Accredit, SetVenue, SetHolderRules)
 """The operations on instruments, with codes 37 to 41."""
-
-
-add_released_names(__name__)

@@ -32,9 +32,6 @@ from p2pledger.primitives.schema.properties import (
     Work,
 )
 
-__all__ = ["LINK_OPERATIONS", "AgreeLink", "Cross", "EndLink", "Reconcile"]
-
-
 _LINKING_ARTICLE: Final = ArticleTerms(15, "depositories link their own register only", keeper=True)
 
 

@@ -24,10 +24,7 @@ from types import MappingProxyType
 from typing import Final
 from unicodedata import ucd_3_2_0 as unicode
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.hashing import LOOKALIKE_TAG, tagged_hash
-
-__all__ = ["name_keys", "skeleton", "skeleton_key"]
 
 _FORBIDDEN_CATEGORIES: Final = frozenset({"Cc", "Cf", "Cn", "Co", "Cs", "Zl", "Zp", "Zs"})
 _BLANK_CHARACTERS: Final = frozenset("\u115f\u1160\u17b4\u17b5\u2800\u3164\uffa0\U0001d159")
@@ -161,6 +158,3 @@ def name_keys(kind: int, text: str) -> tuple[bytes, ...]:
     if text.isascii() or not any(map(_script_of, skeleton(text))):
         return (key,)
     return tagged_hash(LOOKALIKE_TAG, bytes((kind + _SPELLING_KEY_FLAG,)) + skeleton_with_marks(text).encode()), key
-
-
-add_released_names(__name__)

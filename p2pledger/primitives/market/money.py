@@ -17,19 +17,6 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Amends, ArticleTerms, Command, Role, Work
 
-__all__ = [
-    "MONEY_OPERATIONS",
-    "Attest",
-    "AuthoriseMoney",
-    "CancelPayment",
-    "LockedTrades",
-    "MoneyKind",
-    "PayAcross",
-    "Quarantine",
-    "ReleasePayment",
-    "SetPaymentPolicy",
-]
-
 
 class MoneyKind(IntEnum):
     """The kind of institution that is liable for a money: the central bank or a commercial bank."""

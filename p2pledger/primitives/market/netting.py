@@ -15,18 +15,6 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, in_smallest_units, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command
 
-__all__ = [
-    "NETTING_OPERATIONS",
-    "CloseCycle",
-    "DeclareDefault",
-    "JoinMarket",
-    "LeaveMarket",
-    "NettingMode",
-    "PostCover",
-    "SetNetting",
-    "WithdrawCover",
-]
-
 _Market: TypeAlias = Annotated[str, within(1, 16)]
 
 

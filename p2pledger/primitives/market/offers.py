@@ -11,8 +11,6 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Command, Work
 
-__all__ = ["OFFER_OPERATIONS", "PlaceOffer", "TakeOffer", "WithdrawOffer"]
-
 
 @dataclass(frozen=True, slots=True)
 class PlaceOffer(Operation):

@@ -18,8 +18,6 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, up_to, within, zero_is
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
-__all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
-
 
 class Power(IntEnum):
     """The effect of a regulatory order. The numbers are stored, and never change their meaning."""

@@ -14,7 +14,6 @@ import re
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, object_id
 from p2pledger.primitives.schema import fields
@@ -40,23 +39,6 @@ from p2pledger.primitives.schema.forms import (
     zero_is,
 )
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
-
-__all__ = [
-    "PARTY_OPERATIONS",
-    "AccountKind",
-    "Allocate",
-    "DropPermission",
-    "Effect",
-    "IssueClaim",
-    "RegisterAccount",
-    "RegisterParty",
-    "RevokeClaim",
-    "Role",
-    "RoleNumber",
-    "SetPermission",
-    "Tier",
-    "TrustIssuer",
-]
 
 _LEI_PATTERN: Final = re.compile(r"[0-9A-Z]{18}[0-9]{2}")
 _INVALID_CHECK_DIGITS: Final = ("00", "01", "99")
@@ -393,6 +375,3 @@ PARTY_OPERATIONS: Final = (
     OpenSubAccount,
 )
 """The operations on parties, with codes 32 to 36, 42 to 44 and 149. Codes 37 to 41 are operations on instruments."""
-
-
-add_released_names(__name__)

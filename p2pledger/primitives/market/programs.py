@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger.primitives.chain.parameters import CALL_WORK
-from p2pledger.primitives.chain.parameters import MAX_GAS as MAX_GAS
-from p2pledger.primitives.chain.parameters import WAKE_UP_GAS as WAKE_UP_GAS
+from p2pledger.primitives.chain.parameters import CALL_WORK, MAX_GAS, WAKE_UP_GAS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Salt

@@ -14,8 +14,6 @@ from p2pledger.primitives.schema.field_types import Account, Digest
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role
 
-__all__ = ["RECOVERY_OPERATIONS", "CancelRecovery", "OrderRecovery", "SetRecovery", "StartRecovery"]
-
 _MAX_GUARDIANS: Final = 8
 _MAX_TIME_LOCK_HOURS: Final = 90 * 24
 _MIN_ORDER_HOURS: Final = 72

@@ -21,28 +21,6 @@ from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, Sc
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
-__all__ = [
-    "REPO_OPERATIONS",
-    "Adjusted",
-    "AgreeRepoTerms",
-    "ChangeRepoRate",
-    "CloseOutRepos",
-    "DeliverRepoPart",
-    "EndRepo",
-    "IncomeTo",
-    "MoveRepoMargin",
-    "NovateRepo",
-    "NovatedTerms",
-    "Obtained",
-    "OpenRepo",
-    "PairOffRepos",
-    "RepoKind",
-    "RepriceRepo",
-    "RollRepo",
-    "SubstituteRepo",
-    "agreement_id",
-]
-
 
 class RepoKind(IntEnum):
     """How collateral secures cash. The numbers are stored in operations and rows."""

@@ -13,7 +13,8 @@ from p2pledger.primitives.notation.omissions import require_stated_terms
 from p2pledger.primitives.notation.parser import parse_field, parse_with_kept, require_known_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.amendments import TermVersions, changed_terms, key_fields, term_fields
-from p2pledger.primitives.schema.forms import Account, Field, Operation, operation_name, schema_of
+from p2pledger.primitives.schema.fields import Account, Field
+from p2pledger.primitives.schema.forms import Operation, operation_name, schema_of
 from p2pledger.primitives.text.dates import time_text
 
 _AmendmentT = TypeVar("_AmendmentT")

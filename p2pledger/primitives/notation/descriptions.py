@@ -7,9 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.fields import (
     Account,
     Amount,
     AssetName,
@@ -19,19 +18,15 @@ from p2pledger.primitives.schema.forms import (
     Digest,
     Field,
     Instrument,
-    ListOf,
     Number,
     OperationCode,
     Price,
     PublicKey,
     Quantity,
     Rate,
-    Record,
     Reference,
     RegisterCode,
-    Row,
     Salt,
-    SchemaFields,
     Signature,
     SigningPolicy,
     Switch,
@@ -41,9 +36,8 @@ from p2pledger.primitives.schema.forms import (
     UtcOffset,
     Weekday,
 )
+from p2pledger.primitives.schema.forms import ListOf, Record, Row, SchemaFields
 from p2pledger.primitives.text.dates import WEEKDAYS
-
-__all__ = ["defaults_of"]
 
 PlainValue: TypeAlias = Any
 """A str, int, bool or bytes, a sequence of such values, or a mapping from field names to them."""
@@ -158,6 +152,3 @@ def invalid_value_error(field: Field, plain: PlainValue) -> InvalidInput:
         hint=f"Expected {describe_expected(field)}",
         code="bad_field",
     )
-
-
-add_released_names(__name__)

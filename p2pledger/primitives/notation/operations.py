@@ -31,37 +31,19 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.notation.descriptions import PlainValue as PlainValue
-from p2pledger.primitives.notation.descriptions import defaults_of, is_time_record
-from p2pledger.primitives.notation.descriptions import describe_expected as describe_expected
-from p2pledger.primitives.notation.parser import find_asset_of
-from p2pledger.primitives.notation.parser import parse_field as parse_field
-from p2pledger.primitives.notation.parser import parse_operation as parse_operation
+from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of, is_time_record
+from p2pledger.primitives.notation.parser import find_asset_of, parse_field
 from p2pledger.primitives.notation.quoting import quote_names
 from p2pledger.primitives.notation.splitting import split_items, split_record
-from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME as OPERATIONS_BY_NAME
 from p2pledger.primitives.notation.values import (
     Names,
     field_text,
     operation_kind,
 )
 from p2pledger.primitives.schema.amendments import is_term
-from p2pledger.primitives.schema.forms import (
-    AssetName,
-    Blob,
-    Field,
-    ListOf,
-    Operation,
-    Record,
-    Row,
-    Salt,
-    SchemaFields,
-    Text,
-)
-
-__all__ = ["Names", "operation_kind"]
+from p2pledger.primitives.schema.fields import AssetName, Blob, Field, Salt, Text
+from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row, SchemaFields
 
 # From texts -------------------------------------------------------------------------------------------------------
 
@@ -160,6 +142,3 @@ def format_value(field: Field, value: Any, names: Names, *, asset: bytes = b"") 
             return format_fields(field.form, parts, names, asset)
         case _:
             return field_text(field, value, names, asset)
-
-
-add_released_names(__name__)

@@ -33,7 +33,27 @@ from p2pledger.primitives.notation.quoting import quote_names
 from p2pledger.primitives.notation.splitting import split_items, split_record, split_time_record
 from p2pledger.primitives.notation.values import Names, default_salt, operation_kind, parse_scalar
 from p2pledger.primitives.schema import forms
-from p2pledger.primitives.schema.forms import Field, Operation, SchemaFields, operation_name
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Amount,
+    AssetName,
+    Blob,
+    Choice,
+    Day,
+    Digest,
+    Field,
+    Instrument,
+    Number,
+    OperationCode,
+    PublicKey,
+    Reference,
+    RegisterCode,
+    Salt,
+    Switch,
+    Text,
+    TimeMs,
+)
+from p2pledger.primitives.schema.forms import Operation, SchemaFields, operation_name
 from p2pledger.primitives.text.typed_text import NoteCallback
 
 _MAX_LAYOUTS: Final = 64
@@ -42,14 +62,14 @@ _MAX_VALUES: Final = 256
 """The number of texts that are cached for one field."""
 _MAX_CACHED_LENGTH: Final = 64
 _RECURRING: Final = (
-    forms.AssetName,
-    forms.Choice,
-    forms.Day,
-    forms.Instrument,
-    forms.Number,
-    forms.RegisterCode,
-    forms.Switch,
-    forms.TimeMs,
+    AssetName,
+    Choice,
+    Day,
+    Instrument,
+    Number,
+    RegisterCode,
+    Switch,
+    TimeMs,
 )
 _RATIO_FIELDS: Final = ("kind", "amount", "per", "year_days")
 """The terms of a corporate action that decide whether it needs a rounding or a rate."""
@@ -109,7 +129,7 @@ def parse_with_kept(
 ) -> Any:
     """Build an operation or a governance change. ``kept`` has parsed values, which replace omitted fields' defaults."""
     form, context = forms.schema_of(kind), _Context(names, names.say)
-    salts = {field.name: salt for field in form if salt and isinstance(field, forms.Salt)}
+    salts = {field.name: salt for field in form if salt and isinstance(field, Salt)}
     values = {**salts, **defaults_of(kind), **kept}
     require_known_fields(tuple(fields), [field.name for field in form])
     for field in form:
@@ -163,7 +183,7 @@ def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Cont
     except InvalidInput as error:
         _add_location(error, operation_name(kind))
         raise
-    if not context.is_decodable or len(salt) not in (0, forms.Salt.width):
+    if not context.is_decodable or len(salt) not in (0, Salt.width):
         _require_decodable(operation)
     if salt and hasattr(operation, "salt") and "salt" not in fields and any(map(fields.get, _REFERENCE_FIELDS)):
         from p2pledger.primitives.market.repeats import with_derived_salt  # A transfer loads no market schemas.
@@ -217,7 +237,7 @@ def _table_parser(form: SchemaFields, kind: type[Any] | None) -> _Parser:
         for field in form:
             if field.name in given:
                 continue
-            if has_salt and isinstance(field, forms.Salt):
+            if has_salt and isinstance(field, Salt):
                 salts.append(field.name)
             else:
                 omitted[field.name] = defaults[field.name] if field.name in defaults else _value_if_omitted(field)
@@ -254,10 +274,10 @@ def require_known_fields(given: tuple[str, ...], known: list[str]) -> None:
 
 def _asset_finder(form: SchemaFields, field: Field) -> _AssetFinder | None:
     """Return a function that finds the asset of a field's amounts among the record's values, if it can have one."""
-    if not any(isinstance(part, forms.Amount) for part, _ in forms.walk_fields((field,))):
+    if not any(isinstance(part, Amount) for part, _ in forms.walk_fields((field,))):
         return None
-    assets = [part.name for part in form if isinstance(part, forms.AssetName)]
-    if len(assets) > 1 or (isinstance(field, forms.Amount) and field.of):
+    assets = [part.name for part in form if isinstance(part, AssetName)]
+    if len(assets) > 1 or (isinstance(field, Amount) and field.of):
         return partial(find_asset_of, form, field)
     if assets:
         return lambda values, names: values[assets[0]]
@@ -309,15 +329,15 @@ def _value_parser(field: Field) -> _Parser:
             return _record_parser(field)
         case forms.ListOf():
             return partial(_parse_list, field, _value_parser(field.item))
-        case forms.Account():
+        case Account():
             return partial(_parse_account, field)
-        case forms.Amount():
+        case Amount():
             return partial(_parse_amount, field)
-        case forms.Reference() | forms.Digest() | forms.Salt() | forms.PublicKey():
+        case Reference() | Digest() | Salt() | PublicKey():
             return partial(_parse_bytes, field)
     if isinstance(field, _RECURRING):
         return _caching_parser(field)
-    return partial(_parse_text, field) if type(field) is forms.Text else partial(_parse_any, field)
+    return partial(_parse_text, field) if type(field) is Text else partial(_parse_any, field)
 
 
 def _record_parser(field: forms.Record | forms.Row) -> _Parser:
@@ -342,7 +362,7 @@ def _parse_any(field: Field, plain: PlainValue, context: _Context, asset: bytes)
     if names.say is not context.say:
         names = replace(names, say=context.say)
     value = parse_scalar(field, plain, names, asset)
-    is_checked = type(value) in (int, bytes) and not isinstance(field, forms.OperationCode)
+    is_checked = type(value) in (int, bytes) and not isinstance(field, OperationCode)
     if not (is_checked or _is_decodable(field, value)):
         context.is_decodable = False
     return value
@@ -381,7 +401,7 @@ def _parse_list(field: forms.ListOf, parse_item: _Parser, plain: PlainValue, con
     return _check_list(field, items)
 
 
-def _parse_account(field: forms.Account, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+def _parse_account(field: Account, plain: PlainValue, context: _Context, asset: bytes) -> Any:
     if not (isinstance(plain, str) and plain):
         return _parse_bytes(field, plain, context, asset)
     if not context.allows_abbreviations and ("/" in plain or _ACCOUNT_PREFIX.fullmatch(plain)):
@@ -393,7 +413,7 @@ def _parse_bytes(field: Any, plain: PlainValue, context: _Context, asset: bytes)
     return plain if type(plain) is bytes and len(plain) == field.width else _parse_any(field, plain, context, asset)
 
 
-def _parse_amount(field: forms.Amount, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+def _parse_amount(field: Amount, plain: PlainValue, context: _Context, asset: bytes) -> Any:
     decimals = context.names.decimals.get(asset)
     if decimals is not None and type(plain) is str and (found := _DECIMAL.fullmatch(plain)):
         whole, fraction = found.groups("")
@@ -404,7 +424,7 @@ def _parse_amount(field: forms.Amount, plain: PlainValue, context: _Context, ass
     return _parse_any(field, plain, context, asset)
 
 
-def _parse_text(field: forms.Text, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+def _parse_text(field: Text, plain: PlainValue, context: _Context, asset: bytes) -> Any:
     if type(plain) is str and plain.isprintable() and field.least <= len(plain.encode()) <= field.most:
         return plain
     return _parse_any(field, plain, context, asset)
@@ -432,7 +452,7 @@ def _sort_key(value: Any) -> Any:
 
 def _parsing_order(form: SchemaFields) -> list[Field]:
     """Return the assets first and the amounts last, because an amount is written with its asset's decimals."""
-    return sorted(form, key=lambda field: isinstance(field, forms.Amount) - isinstance(field, forms.AssetName))
+    return sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName))
 
 
 def asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any]) -> bytes:
@@ -441,24 +461,24 @@ def asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any])
     It comes from the field named by ``field.of``, else from the nearest asset field before the amount, else from the
     first one after it.
     """
-    if isinstance(field, forms.Amount) and field.of:
+    if isinstance(field, Amount) and field.of:
         match next(part for part in form if part.name == field.of):
             case forms.ListOf():
                 return min(_cash_leg_assets(field, values), default=b"")
-            case forms.Instrument():
-                register = next(part.name for part in form if isinstance(part, forms.RegisterCode))
+            case Instrument():
+                register = next(part.name for part in form if isinstance(part, RegisterCode))
                 return bytes(values[field.of] + values[register])
             case _:
                 return bytes(values[field.of])
     at = form.index(field)
-    before = [part.name for part in form[:at] if isinstance(part, forms.AssetName) and values.get(part.name)]
-    after = [part.name for part in form[at:] if isinstance(part, forms.AssetName) and values.get(part.name)]
+    before = [part.name for part in form[:at] if isinstance(part, AssetName) and values.get(part.name)]
+    after = [part.name for part in form[at:] if isinstance(part, AssetName) and values.get(part.name)]
     return bytes(values[before[-1] if before else after[0]]) if before or after else b""
 
 
 def _cash_leg_assets(field: Field, values: Mapping[str, Any]) -> set[bytes]:
     """Return the assets of the cash legs, for an amount that refers to legs."""
-    legs = values[field.of] if isinstance(field, forms.Amount) and field.of else None
+    legs = values[field.of] if isinstance(field, Amount) and field.of else None
     assets = {leg.asset for leg in legs} if isinstance(legs, tuple) else set()
     return {asset for asset in assets if not _has_isin(asset)}
 
@@ -471,8 +491,8 @@ def _has_isin(asset: bytes) -> bool:
 def _value_if_omitted(field: Field) -> Any:
     if getattr(field, "optional", False):
         return b""
-    if isinstance(field, forms.Text | forms.ListOf | forms.Blob) and field.least == 0:
-        return "" if isinstance(field, forms.Text) else b"" if isinstance(field, forms.Blob) else ()
+    if isinstance(field, Text | forms.ListOf | Blob) and field.least == 0:
+        return "" if isinstance(field, Text) else b"" if isinstance(field, Blob) else ()
     raise InvalidInput(
         f"field {field.name} is missing", hint=f"Expected {describe_expected(field)}", code="missing_field"
     )

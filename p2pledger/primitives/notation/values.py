@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.transactions import CORE_OPERATIONS, all_operations, operation_with_code
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -30,7 +29,7 @@ from p2pledger.primitives.notation.descriptions import (
 )
 from p2pledger.primitives.notation.quoting import party_label, quote_name, split, unquote_name
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.fields import (
     Account,
     Amount,
     AssetName,
@@ -42,7 +41,6 @@ from p2pledger.primitives.schema.forms import (
     Instrument,
     Lei,
     Number,
-    Operation,
     OperationCode,
     Price,
     PublicKey,
@@ -59,8 +57,8 @@ from p2pledger.primitives.schema.forms import (
     TimeOfDay,
     UtcOffset,
     Weekday,
-    operation_name,
 )
+from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.primitives.text.amounts import (
     amount_text,
     parse_amount,
@@ -79,8 +77,6 @@ from p2pledger.primitives.text.typed_times import (
     read_utc_offset,
     read_weekday,
 )
-
-__all__ = ["Names", "field_text", "operation_kind"]
 
 _CORE_OPERATIONS_BY_NAME: Final = {operation_name(kind): kind for kind in CORE_OPERATIONS}
 
@@ -143,7 +139,7 @@ class Names:
     nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """Node names by key. If a name has several keys, the last is its current one."""
     prefixes: Mapping[str, tuple[bytes, ...]] = dataclasses.field(default_factory=dict, kw_only=True)
-    """The accounts that match each hexadecimal prefix that has been looked up (``api/references.py``)."""
+    """The accounts that match each hexadecimal prefix that has been looked up (``api/preparing/references.py``)."""
     keys: Mapping[str, bytes] = dataclasses.field(default_factory=dict, kw_only=True)
     """The public keys of the local key files, by the names in the files."""
     imitated: Collection[bytes] = dataclasses.field(default=(), kw_only=True)
@@ -151,19 +147,19 @@ class Names:
     whole_units: bool = dataclasses.field(default=False, kw_only=True)
     """Whether a plain integer means whole units even in ``counted`` fields. Otherwise it is refused there."""
     order_books: Mapping[bytes, NamedBook] = dataclasses.field(default_factory=dict, kw_only=True)
-    """The order books that have been looked up, by identifier (``api/book_names.py``)."""
+    """The order books that have been looked up, by identifier (``api/preparing/book_names.py``)."""
     program_calls: Mapping[tuple[bytes, bytes], str] = dataclasses.field(default_factory=dict, kw_only=True)
     """Readable descriptions of the program calls that have been looked up, by program and call data
-    (``api/program_files.py``).
+    (``api/code/program_files.py``).
     """
     program_warnings: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """The warning to show to a program's callers, for each program that has been looked up."""
     records: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
-    """The summaries of the records that have been looked up, by identifier (``api/signer_context.py``)."""
+    """The summaries of the records that have been looked up, by identifier (``api/reading/signer_context.py``)."""
     key_names: Mapping[bytes, Mapping[bytes, str]] = dataclasses.field(default_factory=dict, kw_only=True)
     """The names that accounts have given to their keys, by account and key, as far as they have been looked up."""
     labels: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
-    """The labels of the accounts and securities that have been looked up (``api/labels.py``)."""
+    """The labels of the accounts and securities that have been looked up (``api/reading/labels.py``)."""
     formats_labels: bool = dataclasses.field(default=False, kw_only=True)
     """Whether formatted fields show labels, which people read and the parser does not."""
 
@@ -583,6 +579,3 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
             return f"{value.threshold} of {keys} version {value.version}"
         case _:
             return value.hex() if isinstance(value, bytes) else str(value)
-
-
-add_released_names(__name__)

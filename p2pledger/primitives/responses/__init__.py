@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from p2pledger._compat.imports import moved_names
+from p2pledger.primitives.deferred import import_on_access
 
 if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+    __getattr__ = import_on_access(__name__)

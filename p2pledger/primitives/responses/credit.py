@@ -6,11 +6,8 @@ import struct
 from enum import IntEnum
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.queries import Reply
-
-__all__ = ["CheckVerdict", "ChecksAnswer", "LimitLine", "Limits"]
 
 MAX_CHECKS: Final = 256
 """The maximum number of pre-trade checks in one call."""
@@ -80,6 +77,3 @@ class Limits:
     lines: tuple[LimitLine, ...]
     next: bytes
     """The cursor to pass as ``after`` for the next page; empty on the last page."""
-
-
-add_released_names(__name__)

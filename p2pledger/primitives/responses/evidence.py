@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["EvidenceLine", "EvidenceList"]
-
 
 @dataclass(frozen=True, slots=True)
 class EvidenceLine:

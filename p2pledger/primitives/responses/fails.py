@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["CategoryLine", "FailRules", "Penalties", "PenaltyLine"]
-
 
 @dataclass(frozen=True, slots=True)
 class PenaltyLine:

@@ -9,8 +9,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.changes import SetVotingRule
 from p2pledger.primitives.market.governance import Option
 
-__all__ = ["ProposalLine", "ProposalStatement", "ProposalStatus", "Proposals", "RuleLine", "Rulebook", "VoterLine"]
-
 
 class ProposalStatus(StrEnum):
     OPEN = "open"

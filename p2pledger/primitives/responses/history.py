@@ -11,33 +11,13 @@ from dataclasses import field, replace
 from enum import IntEnum
 from typing import Annotated, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import MAX_RULE_BYTES
-from p2pledger.primitives.responses.queries import IndexAnswer, Reply
+from p2pledger.primitives.responses.queries import Reply
 from p2pledger.primitives.schema.field_types import AssetName, Digest
 from p2pledger.primitives.schema.forms import within
-
-__all__ = [
-    "ENTRY_KINDS",
-    "BlockEntries",
-    "CauseEntry",
-    "DealingEntry",
-    "DealingKind",
-    "Entry",
-    "EventsAnswer",
-    "History",
-    "IndexAnswer",
-    "IndexStatus",
-    "Moment",
-    "MovementEntry",
-    "OutcomeLine",
-    "OutcomesAnswer",
-    "Position",
-    "RowVersion",
-]
 
 MAX_EVENTS: Final = 1_000
 """The maximum number of entries in one answer."""
@@ -306,6 +286,3 @@ def encode_record_proof(
     """Return the file that proves a retired record. Unneeded validator-set proofs are omitted."""
     values = tuple((part.commitment, part.headers, part.certificate, part.rows) for part in parts)
     return encode((1, "record", identifier, genesis, tuple(turns[: validator_proofs_needed(parts)]), values))
-
-
-add_released_names(__name__)

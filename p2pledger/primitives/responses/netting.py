@@ -4,19 +4,6 @@ from __future__ import annotations
 
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = [
-    "CycleLegs",
-    "CycleLine",
-    "CycleNets",
-    "LossLine",
-    "Losses",
-    "MemberLine",
-    "NetLine",
-    "NettedLeg",
-    "NettingMarket",
-    "NettingRecord",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class CycleLine:

@@ -1,7 +1,7 @@
 """Responses to the queries of a client, one record for each kind (docs/reference/protocol/queries.md).
 
-The node builds them (``network/queries.py``) and the client decodes them (``api/queries.py``). Their fields are the
-array on the wire. Views have versioned responses of their own, in ``views.py``.
+The node builds them (``network/queries.py``) and the client decodes them (``api/reading/queries.py``). Their fields
+are the array on the wire. Views have versioned responses of their own, in ``views.py``.
 """
 
 from __future__ import annotations
@@ -15,37 +15,6 @@ from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest, Weight
 from p2pledger.primitives.schema.forms import SchemaRecord, generate_function, reader_of, within
 from p2pledger.primitives.text.display import html_of
-
-__all__ = [
-    "AssetLine",
-    "AssetsAnswer",
-    "BatchAnswer",
-    "BlockAnswer",
-    "CurrentAnswer",
-    "ForkLine",
-    "ForksAnswer",
-    "HeadAnswer",
-    "HolderLine",
-    "HoldersAnswer",
-    "HoldingLine",
-    "HoldingsAnswer",
-    "LogAnswer",
-    "LookupAnswer",
-    "LookupLine",
-    "NodeStatus",
-    "PartyAnswer",
-    "ProofsAnswer",
-    "Reply",
-    "RowAnswer",
-    "RowsAnswer",
-    "SeveralAnswer",
-    "SimulationAnswer",
-    "SupplyAnswer",
-    "SupplyLine",
-    "TransactionLine",
-    "TransactionsAnswer",
-    "ViewAnswer",
-]
 
 MAX_BATCHED_QUERIES: Final = 256
 """The maximum number of queries that one ``several`` query may bundle."""

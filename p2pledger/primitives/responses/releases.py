@@ -6,7 +6,6 @@ import re
 from typing import Final
 
 from p2pledger import __version__
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
@@ -46,6 +45,3 @@ class NodeRelease:
         if not _VERSION_PATTERN.fullmatch(version := fields.text("version", most=64)):
             raise PeerFault("field version of release is not a version number", code="malformed")
         return cls(version, fields.integer("rules", most=2**32), fields.integer("time_ms", most=_MAX_TIME_MS))
-
-
-add_released_names(__name__)

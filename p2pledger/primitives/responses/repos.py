@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["AgreementLine", "DebtLine", "MarginLine", "RepoLine", "Repos"]
-
 EXTRA_COLLATERAL_MARKER = "; the collateral includes "
 """The phrase in ``RepoLine.next`` that introduces the additional collateral which a reorganisation has given a repo."""
 

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.queries import Reply
 from p2pledger.primitives.schema.forms import within
-
-__all__ = ["ChunkAnswer", "Pruned", "StorageAnswer", "TurnsAnswer"]
 
 MAX_SNAPSHOTS: Final = 4
 MAX_VALIDATOR_PROOFS: Final = 64
@@ -58,6 +55,3 @@ class ChunkAnswer(Reply):
 
     chunk: bytes
     cursor: int
-
-
-add_released_names(__name__)

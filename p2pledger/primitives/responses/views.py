@@ -6,69 +6,10 @@ docs/reference/protocol/queries.md). Amounts are in smallest units, times in mil
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.responses.directory import Directory, DirectoryLine, KeeperLine, Readers, Signers
-from p2pledger.primitives.responses.packing import MAX_RESPONSE_BYTES, pack, unpack
 from p2pledger.primitives.schema.forms import since
-
-__all__ = [
-    "MAX_RESPONSE_BYTES",
-    "ActionLine",
-    "Actions",
-    "Beneficiaries",
-    "BreakLine",
-    "Breaks",
-    "BucketLine",
-    "ContractLine",
-    "Contracts",
-    "CurrencyLine",
-    "Decision",
-    "Directory",
-    "DirectoryLine",
-    "Forecast",
-    "HeldLine",
-    "Income",
-    "IncomeLine",
-    "InstructionLine",
-    "InstructionList",
-    "InstructionReasons",
-    "InstructionStatement",
-    "Investor",
-    "InvestorLine",
-    "KeeperLine",
-    "LegLine",
-    "MomentLine",
-    "MoneyLine",
-    "MoneySupply",
-    "OrderLine",
-    "OrderList",
-    "OrderRecord",
-    "OrderRecords",
-    "ParticipantLine",
-    "PositionLine",
-    "Positions",
-    "Readers",
-    "ReasonLine",
-    "ReasonList",
-    "Settled",
-    "SettledLine",
-    "ShareLine",
-    "ShortLine",
-    "Shortages",
-    "SideLine",
-    "Signers",
-    "TaskLine",
-    "Tasks",
-    "UnitsLine",
-    "VenueAsset",
-    "VenueReport",
-    "WeighedLine",
-    "pack",
-    "unpack",
-]
 
 # --- positions --------------------------------------------------------------------------------------------------------
 
@@ -642,7 +583,3 @@ class Contracts:
 
     accounts: tuple[bytes, ...]
     lines: tuple[ContractLine, ...]
-
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

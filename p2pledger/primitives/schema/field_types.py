@@ -10,31 +10,6 @@ from typing import Annotated, TypeAlias
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.forms import Row
 
-__all__ = [
-    "Account",
-    "Amount",
-    "Approval",
-    "AssetName",
-    "Country",
-    "Day",
-    "Digest",
-    "Instrument",
-    "OperationCode",
-    "Price",
-    "PublicKey",
-    "Rate",
-    "Reference",
-    "RegisterCode",
-    "Salt",
-    "Signature",
-    "TimeMs",
-    "TimeOfDay",
-    "Topic",
-    "UtcOffset",
-    "Weekday",
-    "Weight",
-]
-
 Account: TypeAlias = Annotated[bytes, f.Account("account")]
 Amount: TypeAlias = Annotated[int, f.Amount("amount")]
 Approval: TypeAlias = Annotated[tuple[bytes, bytes], Row("approval", (f.PublicKey("key"), f.Signature("signature")))]

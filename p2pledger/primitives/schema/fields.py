@@ -13,46 +13,10 @@ from functools import cache
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, TypeAlias, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.policies import Policy
-
-__all__ = [
-    "ANY_SIZE",
-    "Account",
-    "Amount",
-    "Anything",
-    "AssetName",
-    "Blob",
-    "Choice",
-    "Day",
-    "Digest",
-    "Field",
-    "Instrument",
-    "Lei",
-    "Number",
-    "OperationCode",
-    "Price",
-    "PublicKey",
-    "Quantity",
-    "Rate",
-    "Reference",
-    "RegisterCode",
-    "Salt",
-    "Shape",
-    "Signature",
-    "SigningPolicy",
-    "Switch",
-    "Text",
-    "TimeMs",
-    "TimeOfDay",
-    "UtcOffset",
-    "Weekday",
-    "Weight",
-    "Word",
-]
 
 U32_MAX: Final = 2**32 - 1
 ANY_SIZE: Final = U32_MAX
@@ -483,6 +447,3 @@ class Anything(Field):
 
     def read(self, fields: Fields) -> Value:
         return fields.value()
-
-
-add_released_names(__name__)

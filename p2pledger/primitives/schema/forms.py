@@ -57,7 +57,6 @@ from typing import (
 )
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.accelerators import accelerate, layout_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, Value
@@ -67,86 +66,20 @@ from p2pledger.primitives.frozen_records import cache_per_class, generate_constr
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import (
     ANY_SIZE,
-    Account,
-    Amount,
     Anything,
-    AssetName,
     Blob,
     Choice,
-    Day,
-    Digest,
     Field,
-    Instrument,
-    Lei,
     Number,
-    OperationCode,
-    Price,
-    PublicKey,
-    Quantity,
-    Rate,
-    Reference,
-    RegisterCode,
-    Salt,
     Shape,
-    Signature,
     SigningPolicy,
     Switch,
     Text,
-    TimeMs,
-    TimeOfDay,
-    UtcOffset,
-    Weekday,
     Weight,
     Word,
 )
 from p2pledger.primitives.schema.growth import SchemaHistory
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
-
-__all__ = [
-    "ASCENDING",
-    "OPTIONAL",
-    "Account",
-    "Amount",
-    "AssetName",
-    "Blob",
-    "Choice",
-    "Day",
-    "Digest",
-    "Field",
-    "Instrument",
-    "Lei",
-    "ListOf",
-    "Maybe",
-    "Number",
-    "Operation",
-    "OperationCode",
-    "Price",
-    "PublicKey",
-    "Quantity",
-    "Rate",
-    "Record",
-    "Reference",
-    "RegisterCode",
-    "Row",
-    "Salt",
-    "Shape",
-    "Signature",
-    "SigningPolicy",
-    "Switch",
-    "Text",
-    "TimeMs",
-    "TimeOfDay",
-    "UtcOffset",
-    "Weekday",
-    "operation_name",
-    "read_fields",
-    "reader_of",
-    "since",
-    "up_to",
-    "values_of",
-    "within",
-    "zero_is",
-]
 
 MAX_DEPTH: Final = 4
 
@@ -812,6 +745,3 @@ def encodings_of(kind: type[Operation]) -> tuple[OperationEncoding, ...]:
 def operation_name(kind: type[Operation]) -> str:
     """Return an operation's name in snake case, such as ``set_hold``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()
-
-
-add_released_names(__name__)

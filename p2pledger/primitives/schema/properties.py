@@ -77,7 +77,7 @@ class Amends(NamedTuple):
     ``depends``  pairs of a term and another that gives it its meaning, such as an amount and its asset. If the second
                  changes, the first must be named too, unless it is zero or empty
     ``lists``    the terms that are lists to which users add, and whose items protect somebody. A client does not drop
-                 an item because a new list omits it (``client/api/amendments.py``)
+                 an item because a new list omits it (``client/api/preparing/amendments.py``)
     """
 
     key: tuple[str, ...]

@@ -11,12 +11,9 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.typed_text import normalise_characters, normalise_number
-
-__all__ = ["amount_of", "amount_text", "decimal_text", "units_without_asset"]
 
 _MAX_UNITS: Final = 2**64 - 1
 _UNITS_PATTERN: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
@@ -141,6 +138,3 @@ def amount_text(units: int, decimals: int) -> str:
         return f"{units:,}"
     whole, fraction = divmod(units, 10**decimals)
     return f"{whole:,}.{fraction:0{decimals}d}"
-
-
-add_released_names(__name__)

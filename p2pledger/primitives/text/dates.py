@@ -10,18 +10,6 @@ from __future__ import annotations
 import re
 from typing import Final
 
-__all__ = [
-    "DAY_MS",
-    "NO_OFFSET",
-    "WEEKDAYS",
-    "day_of_text",
-    "day_text",
-    "offset_text",
-    "time_of_day_text",
-    "time_of_text",
-    "time_text",
-]
-
 DAY_MS: Final = 86_400_000
 NO_OFFSET: Final = 1_440
 """The encoded offset of UTC itself. Offsets are minutes plus 1440, so that none is negative."""

@@ -10,12 +10,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
-
-__all__ = ["html_of", "html_table"]
 
 _DECIMALS_FIELD: Final = "decimals"
 """The suffix of fields that give the decimals of the amounts after them. These fields are not shown."""
@@ -102,6 +99,3 @@ def _escape_html(text: str) -> str:
 def escape_invisible(text: str) -> str:
     """Escape invisible characters, such as line ends and marks that change the text direction."""
     return text if text.isprintable() else "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
-
-
-add_released_names(__name__)

@@ -11,8 +11,6 @@ from typing import Final
 
 from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters
 
-__all__ = ["BILLION", "NO_RATE", "rate_text", "read_rate"]
-
 BILLION: Final = 1_000_000_000
 NO_RATE: Final = 10 * BILLION
 """The encoded value of a rate of 0%. Every rate is encoded with this offset, so that none is negative."""

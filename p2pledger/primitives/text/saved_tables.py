@@ -18,13 +18,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_NAME_LENGTH, CsvRows
 from p2pledger.primitives.text.typed_text import normalise_characters, normalise_number
-
-__all__ = ["BadRow", "Line", "Table", "decimal_marks", "rows_below"]
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
 MAX_HEADER_LINE: Final = 50
@@ -253,6 +250,3 @@ def _split_cells(line: str, separator: str) -> list[str]:
 def _split_lines(text: str) -> Iterator[str]:
     """Yield the lines with their line ends, lazily because a file may have many."""
     return (found[0] for found in re.finditer(r"[^\n]*\n|[^\n]+", text))
-
-
-add_released_names(__name__)

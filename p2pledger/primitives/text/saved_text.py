@@ -16,11 +16,8 @@ import unicodedata
 from collections.abc import Callable
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import parse_json, parse_toml, reject_duplicate_keys
-
-__all__: list[str] = []
 
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -182,6 +179,3 @@ def _lookalike_hint(text: str, fault: str) -> str:
         if letter != plain and plain in _SYNTAX_CHARACTERS:
             return f"The line has a {unicodedata.name(letter).lower()} where {plain!r} should be"
     return "Use a point as the decimal mark" if re.search(r"\d,\d", line) else ""
-
-
-add_released_names(__name__)

@@ -11,10 +11,6 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 from unicodedata import normalize
 
-from p2pledger._compat.aliases import add_released_names
-
-__all__: list[str] = []
-
 NoteCallback: TypeAlias = Callable[[str], None]
 """A callback that receives a note on how an ambiguous value was read."""
 
@@ -52,6 +48,3 @@ def normalise_number(text: str, point: str = ".") -> str:
     sign, plain, grouped, _, fraction = found.groups()
     whole = (plain or re.sub(r"\D", "", grouped or "")).lstrip("0") or "0"
     return f"{sign}{whole}{'.' if fraction else ''}{fraction or ''}"
-
-
-add_released_names(__name__)

@@ -28,8 +28,6 @@ from p2pledger.primitives.text.dates import (
 )
 from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters
 
-__all__ = ["read_day", "read_time", "read_time_of_day", "read_utc_offset", "read_weekday"]
-
 _YEAR_FIRST_PATTERN: Final = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})|(\d{4})年(\d{1,2})月(\d{1,2})日", re.ASCII)
 _YEAR_LAST_PATTERN: Final = re.compile(r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", re.ASCII)
 _TIMESTAMP_PATTERN: Final = re.compile(r"([^T ]+?)(?:T| +)(\d{1,2}:[\d:.]+) ?(.*)", re.ASCII | re.IGNORECASE)

@@ -27,7 +27,6 @@ from p2pledger.services.fix.connection import STREAM_ERRORS, WRITE_TIMEOUT_S, cl
 from p2pledger.services.fix.session import LOGON_TIMEOUT_S, LOGOUT_TIMEOUT_S, Session, State
 from p2pledger.services.fix.tags import Tag
 from p2pledger.services.tls import ServerTls, tls_failure
-from p2pledger.services.tls import server_tls as server_tls
 
 _MAX_LOGON_BYTES: Final = 8_192
 _HANDOVER_S: Final = 0.5

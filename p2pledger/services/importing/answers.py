@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.responses.matching import MAX_ANSWERED_SIDES, SideAnswer

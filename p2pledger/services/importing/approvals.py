@@ -11,24 +11,25 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from p2pledger.client.api.approval_text import operations_of
-from p2pledger.client.api.approvals import ApprovalQueue
-from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.client.api.drafting.approval_text import operations_of
+from p2pledger.client.api.drafting.approvals import ApprovalQueue
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct, SetHold, Settle
+from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.market import Market
-from p2pledger.services.importing.sending import DRAFT_DAYS, Job, Sender, salt_of
+from p2pledger.services.importing.sending import DRAFT_DAYS, Job, Sender
 from p2pledger.services.importing.staging import Row, Staging, State
 
 _NOTE: Final = "import"

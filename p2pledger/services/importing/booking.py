@@ -13,13 +13,13 @@ from typing import Any, Final, NamedTuple
 
 from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.amendments import TermVersions
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.market import Market, Position
-from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.vocabulary import CANCEL
 
 MAX_VERSION: Final = 64

@@ -14,7 +14,7 @@ from datetime import datetime, timedelta, timezone
 from functools import lru_cache, partial
 from typing import Final, TypeAlias
 
-from p2pledger.client.api.zones import load_zone
+from p2pledger.client.api.preparing.zones import load_zone
 from p2pledger.primitives.text.csv_writer import unescape_cell
 from p2pledger.primitives.text.dates import NO_OFFSET, day_of_text, day_text
 from p2pledger.primitives.text.saved_tables import decimal_marks, normalise_number_cell

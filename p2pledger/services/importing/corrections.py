@@ -13,11 +13,11 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from p2pledger.client.api.client import Outcome, Refused
-from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.client.api.outcomes import Outcome, Refused
 from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, SetHold, Settle
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.amendments import with_guard
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.importing.booking import CORRECT, Plan, Trade, reference_salt
 from p2pledger.services.importing.instructions import CANCELLED, PENDING, Options
 from p2pledger.services.importing.market import Market, Position

@@ -10,13 +10,16 @@ import os
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from p2pledger.client.api.client import Outcome, RequestFailed
-from p2pledger.client.api.sub_accounts import find_all_sub_accounts, find_sub_accounts
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.sub_accounts import find_all_sub_accounts, find_sub_accounts
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.parties import Owner, PartyAccount
-from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, RegisterAccount, Role, Tier
+from p2pledger.primitives.market.opening_holdings import salt_of
+from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.services.importing.market import Market
-from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal, salt_of
+from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 
 _MAX_CHECKED: Final = 100

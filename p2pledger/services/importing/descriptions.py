@@ -10,11 +10,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from p2pledger.client.api.client import AssetLine
 from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow
 from p2pledger.market.conditions.instruments import Accreditation, InstrumentRow
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
@@ -26,11 +24,14 @@ from p2pledger.primitives.market.instruments import (
     is_valid_mic,
 )
 from p2pledger.primitives.market.lookalikes import is_valid_name
+from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.responses.queries import AssetLine
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.importing.market import Market, description_key, require_same, units
-from p2pledger.services.importing.sending import Job, salt_of
+from p2pledger.services.importing.sending import Job
 from p2pledger.services.importing.staging import BadCell, Row, Staging
 from p2pledger.services.importing.vocabulary import CURRENCY_CODES
 

@@ -8,9 +8,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
 from typing import Final, Generic, TypeVar
 
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.reading.retired import INDEX_UNAVAILABLE_CODES, open_history
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.market.bookings import DealTerms, trade_terms
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct, Leg

@@ -9,7 +9,8 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from p2pledger.client.api.client import Outcome, RequestFailed
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import Open, Transaction
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.opening_holdings import opening_operations

@@ -12,10 +12,11 @@ from functools import partial
 from itertools import accumulate, product
 from typing import Final, NamedTuple
 
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
-from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.reading.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
     REPLACED,
@@ -25,6 +26,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.names import asset_text, object_id
+from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, InstructionStatement
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.services.importing.booking import (

@@ -9,10 +9,10 @@ import trio
 
 from p2pledger.client.access.invitations import Invitation, find_registration
 from p2pledger.client.access.keyfiles import key_path
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.posted import verified_operations
+from p2pledger.client.api.drafting.posted import verified_operations
+from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.cluster.status import invitation as fetch_network_file
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.services.importing.market import Market
 
 

@@ -9,10 +9,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, fields
 from datetime import date
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from p2pledger._compat.imports import moved_names
-from p2pledger.client.api.zones import load_zone
+from p2pledger.client.api.preparing.zones import load_zone
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggest_name
@@ -22,9 +21,6 @@ from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.vocabulary import CHARGE, FACE, LOCAL_CODE, PER_UNIT, PERCENT, UNITS, WORDS
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 IGNORE: Final = "ignore"
 EMPTY: Final = "empty"

@@ -11,15 +11,16 @@ from decimal import Decimal
 from typing import Final, TypeAlias
 
 from p2pledger.client.access.remote import RemoteNetwork, TableReader, table_rows
-from p2pledger.client.api.client import AssetLine, Client, RequestFailed
-from p2pledger.client.api.ledger import fetch_all_names
-from p2pledger.client.api.names import rows_of_kind
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.party_cache import PartyCache, fetch_names, fetch_parties
-from p2pledger.client.api.prefixes import is_reserved_spelling
-from p2pledger.client.api.sub_accounts import find_sub_accounts
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.ledger_base import fetch_all_names
+from p2pledger.client.api.preparing.names import rows_of_kind
+from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_names, fetch_parties
+from p2pledger.client.api.preparing.prefixes import is_reserved_spelling
+from p2pledger.client.api.preparing.sub_accounts import find_sub_accounts
+from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.membership import SuccessorRow
@@ -32,13 +33,15 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import Describe
 from p2pledger.primitives.market.lookalikes import skeleton, skeleton_with_marks
-from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, Role, Tier
+from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, Tier
 from p2pledger.primitives.names import AssetKind, asset_text, genesis_account_id, match_known_name, suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.directory import DirectoryLine
 from p2pledger.primitives.responses.labels import security_label
 from p2pledger.primitives.responses.netting import NetLine
-from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.primitives.responses.queries import AssetLine
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.services.face_values import face_value_of, fetch_face_values, load_face_values
 from p2pledger.services.importing.quantities import PENCE_MARKETS, Quotation

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.responses.matching import TradeBreak
 from p2pledger.services.importing.booking import Trade, reference_salt

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.places import OTC
-from p2pledger.client.api.queries import Queries
-from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
+from p2pledger.client.api.preparing.places import OTC
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import corrected_terms
-from p2pledger.primitives.responses.matching import IN_DOUBT, SideStatus
+from p2pledger.primitives.responses.matching import IN_DOUBT, SUPERSEDED, SideStatus
 from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement
 from p2pledger.services.importing.answers import doubt_text
 from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, reversal_id, side_key

@@ -28,9 +28,10 @@ from functools import partial
 from itertools import chain
 from typing import Final, NamedTuple
 
-from p2pledger.client.api.client import Outcome, RequestFailed
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.primitives.chain.transactions import Operation, decode_operation
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.bookings import DealTerms, PairBooking
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, without_stamp
@@ -38,6 +39,7 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
 from p2pledger.primitives.responses.matching import SideAnswer
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.answers import doubt_text, fetch_answers

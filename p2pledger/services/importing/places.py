@@ -1,4 +1,4 @@
-"""Gives rows their place of trade. Only a side can carry one (``client/api/places.py`` has the rule for the texts).
+"""Gives rows their place of trade. Only a side can carry one (``api/preparing/places.py`` reads the texts).
 
 A file states it in one of three ways:
 
@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from p2pledger.client.api.places import StatedPlace, fetch_venues, read_place
+from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.matching import VenueName

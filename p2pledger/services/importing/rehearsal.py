@@ -13,14 +13,17 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import permutations
 from typing import Final, NamedTuple
 
-from p2pledger.client.api.client import Client, Outcome, RequestFailed
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import Define, Issue, Open
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.instruments import Accredit, Describe
 from p2pledger.primitives.market.parties import OpenSubAccount, RegisterAccount, RegisterParty
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import MAX_REHEARSED, MAX_REHEARSED_BYTES
+from p2pledger.primitives.schema.forms import Operation
 
 ACCEPTED: Final = Outcome(b"", 0, 0, Reason.OK, WHOLE_TRANSACTION)
 _IN_PARTS: Final = (

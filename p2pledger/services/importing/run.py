@@ -18,9 +18,10 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import Client, ConnectionLost, TimedOut
-from p2pledger.client.api.party_cache import PARTIES_PER_NAME, estimate_party_count
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.preparing.party_cache import PARTIES_PER_NAME, estimate_party_count
 from p2pledger.engine.rpc.arguments import copy_signature
+from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.services.importing.approvals import ApprovalSender

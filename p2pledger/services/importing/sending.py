@@ -17,22 +17,23 @@ from typing import Final, NamedTuple
 import trio
 
 from p2pledger.client.access.invitations import find_registration
-from p2pledger.client.api.bundling import sign_transactions
-from p2pledger.client.api.client import Outcome, Refused, RequestFailed
-from p2pledger.client.api.outbox import OutboxEntry
-from p2pledger.client.api.posted import verified_operations
-from p2pledger.client.api.submissions import TURNS_TO_SEND
+from p2pledger.client.api.drafting.posted import verified_operations
+from p2pledger.client.api.outcomes import Outcome, Refused
+from p2pledger.client.api.sending.bundling import sign_transactions
+from p2pledger.client.api.sending.outbox import OutboxEntry
+from p2pledger.client.api.sending.submissions import TURNS_TO_SEND
 from p2pledger.engine.rpc.background import background_tasks
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.drafts.rules import MOST_OPEN
-from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
+from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
-from p2pledger.primitives.market.opening_holdings import salt_of as salt_of
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.responses.labels import label_assets
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.rehearsal import Rehearsal, Step

@@ -14,7 +14,8 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.keyfiles import KeyFile, key_path
-from p2pledger.client.api.client import AssetLine, Outcome, RequestFailed
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
 from p2pledger.primitives.chain.transactions import Define, Open, Pay
 from p2pledger.primitives.keys import Keypair
@@ -22,7 +23,8 @@ from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.instruments import is_valid_currency
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import RegisterParty, Role, RoleNumber, is_valid_country, is_valid_lei
+from p2pledger.primitives.market.opening_holdings import salt_of
+from p2pledger.primitives.market.parties import RegisterParty, RoleNumber, is_valid_country, is_valid_lei
 from p2pledger.primitives.names import (
     AssetKind,
     asset_id,
@@ -35,14 +37,16 @@ from p2pledger.primitives.names import (
 from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.primitives.responses.directory import DirectoryLine
+from p2pledger.primitives.responses.queries import AssetLine
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.countries import ISO_COUNTRIES
 from p2pledger.primitives.text.prices import read_price
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.importing.customers import Customers
 from p2pledger.services.importing.descriptions import Descriptions, described_key
 from p2pledger.services.importing.market import END_CUSTOMER_ROLES, Market, require_same
-from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal, salt_of
+from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 from p2pledger.services.importing.vocabulary import FACE
 

@@ -20,8 +20,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
 
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.market.bookings import (

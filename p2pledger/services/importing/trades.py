@@ -12,15 +12,15 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, expiry_ms, settlement_day
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import AssetKind, asset_text, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.importing.arithmetic import StatedAmounts
 from p2pledger.services.importing.booking import REPLACE, Trade, reference_salt, side_key

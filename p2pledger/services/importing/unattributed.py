@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 
-from p2pledger.client.api.client import RequestFailed
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.responses.bookings import FirmTrade
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.equal_terms import (

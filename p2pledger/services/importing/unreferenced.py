@@ -18,13 +18,13 @@ from collections.abc import AsyncIterator, Iterable
 from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.views import InstructionLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, reference_salt, version_salt
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market
-from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 from p2pledger.services.importing.vocabulary import AMEND, CANCEL
 

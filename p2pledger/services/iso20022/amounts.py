@@ -12,8 +12,8 @@ from itertools import product
 from xml.etree.ElementTree import Element
 
 from p2pledger.primitives.text.amounts import amount_of
+from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.services.iso20022.incoming import Rejected
-from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.services.trade_amounts import (
     Amount,
     ForeignCurrency,

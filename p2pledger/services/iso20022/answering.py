@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from p2pledger.client.api.index import Earlier
-from p2pledger.client.api.own_sides import fetch_side_status
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.references import resolve_instruction
+from p2pledger.client.api.preparing.own_sides import fetch_side_status
+from p2pledger.client.api.preparing.references import resolve_instruction
+from p2pledger.client.api.reading.index import Earlier
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
 from p2pledger.primitives.chain.blocks import Block
@@ -22,8 +22,6 @@ from p2pledger.services.iso20022.inbox import Inbox, Message
 from p2pledger.services.iso20022.incoming import cancellation_in, entered_request
 from p2pledger.services.iso20022.outgoing import Recipient, cancellation_advice, confirmation, rejection, status_advice
 from p2pledger.services.iso20022.settings import Settings
-
-__all__ = ["Answers"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,24 +19,24 @@ from functools import partial
 from typing import Final
 
 from p2pledger.client.access.remote import TableReader, table_rows
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.ledger import find_payer_and_keys
-from p2pledger.client.api.names import all_decimals, rows_of_kind
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.ledger_base import find_payer_and_keys
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.own_sides import correction_if_rejected, fetch_side_status
-from p2pledger.client.api.party_cache import PartyCache, fetch_parties
-from p2pledger.client.api.places import StatedPlace, fetch_venues, read_place
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.references import resolve_instruction
-from p2pledger.client.api.signing import policy_keys
+from p2pledger.client.api.preparing.names import all_decimals, rows_of_kind
+from p2pledger.client.api.preparing.own_sides import correction_if_rejected, fetch_side_status
+from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_parties
+from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
+from p2pledger.client.api.preparing.references import resolve_instruction
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.sending.signing import policy_keys
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.market.reading.days import calendar_of
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
@@ -58,6 +58,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.definitions import fetch_definitions
@@ -78,8 +79,6 @@ from p2pledger.services.iso20022.incoming import (
 )
 from p2pledger.services.iso20022.settings import Settings, normalised
 from p2pledger.services.iso20022.turns import Transact, run_in_turns
-
-__all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
 
 _MAX_TOGETHER: Final = 64
 """The most messages in one submission, whose order a node keeps."""

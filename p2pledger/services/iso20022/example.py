@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from p2pledger.services.iso20022.schemas import INSTRUCTION, write
-
-__all__ = ["example"]
+from p2pledger.services.iso20022.schemas import write
+from p2pledger.services.iso20022.versions import INSTRUCTION
 
 
 def example(day: str, *, delivers: bool = True) -> bytes:

@@ -8,7 +8,7 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
-from p2pledger.client.api.prefixes import is_reserved_spelling
+from p2pledger.client.api.preparing.prefixes import is_reserved_spelling
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.decimals import EXACT, QUOTIENT
 from p2pledger.primitives.market.instructions import Leg
@@ -16,9 +16,9 @@ from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.names import asset_text, match_known_name
 from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import Names
-from p2pledger.services.face_values import SET_FACE_VALUE_HINT, face_value_of
+from p2pledger.services.face_values import SET_FACE_VALUE_HINT, SETTINGS_FILE, face_value_of
 from p2pledger.services.iso20022.incoming import Cancellation, Rejected, Request
-from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, normalised, translated
+from p2pledger.services.iso20022.settings import Settings, normalised, translated
 from p2pledger.services.trade_amounts import Amount, TradeAmounts, UnknownFaceValue
 
 _ACCOUNTS_HINT: Final = f"Add it to [accounts] in {SETTINGS_FILE}"

@@ -24,8 +24,6 @@ from p2pledger.engine.storage.service_stores import StoreSchema, open_service_st
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["FOLDER", "MOST_BYTES", "MOST_OPEN", "Inbox", "Message", "exceptions"]
-
 FOLDER: Final = "messages"
 MOST_BYTES: Final = 262_144
 """The maximum size of one message."""

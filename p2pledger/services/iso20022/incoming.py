@@ -32,8 +32,6 @@ from p2pledger.services.iso20022.schemas import (
 from p2pledger.services.iso20022.settings import normalised
 from p2pledger.services.iso20022.versions import CANCELLATION, READ, family
 
-__all__ = ["Rejected", "Request", "identity_of", "read_document", "read_request"]
-
 PLACE_OF_TRADE: Final = "TradDtls/PlcOfTrad"
 """This element is descriptive, unless it names a place that the ledger knows. So its content is not validated."""
 _MAX_FAULTS: Final = 5

@@ -30,8 +30,6 @@ from p2pledger.services.iso20022.schemas import find_schema_objection, official_
 from p2pledger.services.iso20022.settings import Settings, bic_of
 from p2pledger.services.iso20022.versions import ADVICE, CANCELLATION_ADVICE, CONFIRMATION, HOLDINGS
 
-__all__ = ["Recipient", "confirmation", "rejection", "statement_of_holdings", "status_advice"]
-
 _BLOCKED: Final = frozenset({"LACK", "CLAC", "MONY", "CMON", "PREA", "PRCY", "LATE", "SBLO"})
 _REASONS: Final = {
     "Umtchd": frozenset({"CMIS", "DSEC", "DQUA", "DMON", "DTRD", "DDAT", "IIND"}),

@@ -14,10 +14,11 @@ from decimal import Decimal
 from functools import reduce
 from typing import Any, Final
 
-from p2pledger.client.api.account_statement import SHARE_BUCKET, BlockRange, account_statement, fetch_entries
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.events import Changed, Event, Moved, events_of
-from p2pledger.client.api.index import Earlier, open_historical
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.features.events import Changed, Event, Moved, events_of
+from p2pledger.client.api.reading.account_statement import SHARE_BUCKET, BlockRange, account_statement, fetch_entries
+from p2pledger.client.api.reading.index import Earlier, open_historical
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.fails import part_id

@@ -25,12 +25,11 @@ from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.services.iso20022.elements import INCOMING
 from p2pledger.services.iso20022.grammar import faults
 from p2pledger.services.iso20022.outgoing_elements import OUTGOING
-from p2pledger.services.iso20022.versions import ADVICE, CONFIRMATION, HOLDINGS, INSTRUCTION, READ, WRITTEN, family
+from p2pledger.services.iso20022.versions import READ, WRITTEN, family
 
 if TYPE_CHECKING:
     from lxml.etree import XMLSchema
 
-__all__ = ["ADVICE", "CONFIRMATION", "HOLDINGS", "INSTRUCTION", "faults_of", "parse", "require_packages", "write"]
 
 MAX_DEPTH: Final = 64
 MAX_NAME_LENGTH: Final = 256

@@ -9,7 +9,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market.definitions import Definition
@@ -21,8 +21,6 @@ from p2pledger.services.face_values import (
     load_face_values,
 )
 from p2pledger.services.iso20022.versions import WRITTEN, family
-
-__all__ = ["SETTINGS_FILE", "Settings"]
 
 _TABLES: Final = ("accounts", "registers", "face_values", "securities", "venues")
 _TYPES: Final = {

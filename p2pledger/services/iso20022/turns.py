@@ -12,11 +12,11 @@ from typing import Final, TypeAlias
 import trio
 
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.engine.rpc.arguments import require_valid_operations
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.schema.forms import Operation
 
 Transact: TypeAlias = Callable[[Sequence[Operation], bytes, Sequence[Keypair]], Awaitable[Outcome]]
 _TIMEOUT_S: Final = 60.0

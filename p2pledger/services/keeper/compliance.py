@@ -15,10 +15,11 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.confidential.reading import fetch_whole_table
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions import claims, permissions
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.membership import require_unexpelled

@@ -37,18 +37,18 @@ from typing import Final, NamedTuple
 
 import trio
 
-from p2pledger.client.api.client import Refused as LedgerRefused
-from p2pledger.client.api.client import TimedOut
+from p2pledger.client.api.outcomes import Refused as LedgerRefused
 from p2pledger.client.confidential import group
 from p2pledger.client.confidential.messages import MAX_INCOME_LINES, WaitingIncome, WaitingShare
 from p2pledger.client.confidential.notes import NoteContents
 from p2pledger.client.confidential.wallet import Wallet, change_tickets
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.market.conditions.concerns import account_flags, is_concerned
 from p2pledger.market.features.confidential.openings import OVERDUE_MS
 from p2pledger.market.rule import Refused, require_asset
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.transactions import Operation, Transfer
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.confidential import (
@@ -60,6 +60,7 @@ from p2pledger.primitives.market.confidential import (
     pooled_asset,
 )
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.keeper.compliance import require_unheld
 from p2pledger.services.keeper.register import IN_NOTES, PASSED_ON, paid_by_hand
 from p2pledger.services.keeper.signing import Keeper

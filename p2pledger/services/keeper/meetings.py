@@ -12,12 +12,13 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.confidential.messages import Consent, KeeperRefused, Meet, Offer, Sign
 from p2pledger.client.confidential.notes import SignedTicket
-from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
+from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.confidential import TransferNotes
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.keeper.signing import Keeper
 
 _POLL_S: Final = 1.0

@@ -22,11 +22,12 @@ from math import inf
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.confidential.keys import ViewingKey
 from p2pledger.client.confidential.messages import REFERENCE_BYTES
 from p2pledger.client.confidential.notes import NoteContents, read_as_viewer
 from p2pledger.client.confidential.reading import all_pools, note_pages
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.service_stores import StoreSchema, open_service_store
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction, Transfer

@@ -20,17 +20,22 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, ConnectionLost, Refused
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import Refused
 from p2pledger.client.confidential import messages
 from p2pledger.client.confidential.channel import receive_payloads
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.messages import MAX_REQUEST_BYTES, KeeperRefused, Result, read_body
 from p2pledger.client.confidential.reading import Policies, local_seeds
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import CLIENT, OBSERVER, Identity, LocalIdentity, Session, open_session
+from p2pledger.engine.network.events import CLIENT, OBSERVER, Identity
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport.callers import Callers
 from p2pledger.engine.network.transport.listening import open_listeners
-from p2pledger.engine.server.monitoring import (
+from p2pledger.engine.network.transport.opening import open_session
+from p2pledger.engine.network.transport.session import Session
+from p2pledger.engine.rpc.connection import ConnectionLost
+from p2pledger.engine.server.observability.monitoring import (
     Metrics,
     Probe,
     Status,

@@ -21,7 +21,8 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.client import Client, ConnectionLost, Outcome
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.confidential.keys import wallet_seed
 from p2pledger.client.confidential.messages import (
     MAX_LISTED_NOTES,
@@ -39,10 +40,11 @@ from p2pledger.client.confidential.reading import pool_of
 from p2pledger.client.confidential.wallet import signing_keys
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.market.features.confidential.verification import verify_legs
 from p2pledger.market.rule import BlockContext, Refused, require_account
-from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction, Transfer
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.market.confidential import (
@@ -57,6 +59,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolLine
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.keeper import tickets
 from p2pledger.services.keeper.compliance import Payment, Rows, require_allowed, signer_of
 from p2pledger.services.keeper.register import Register, stored

@@ -17,10 +17,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any, assert_never
 
-from p2pledger.client.api.cap_table import fetch_journal
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.names import fetch_rows
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.preparing.names import fetch_rows
+from p2pledger.client.api.reading.cap_table import fetch_journal
 from p2pledger.engine.ledger.tables import Party
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.cap_table import records
 from p2pledger.market.features.cap_table.classes import pools_of
@@ -34,7 +35,7 @@ from p2pledger.primitives.market.cap_table_events import Occasion
 from p2pledger.primitives.market.vesting import LAST_DAY, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.cap_table import CapTable, JournalLine
-from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.primitives.responses.directory import DirectoryLine
 from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import price_text

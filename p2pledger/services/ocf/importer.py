@@ -17,10 +17,10 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.cap_table import fetch_cap_table
-from p2pledger.client.api.client import ConnectionLost, Outcome, RequestFailed, TimedOut
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.reading.cap_table import fetch_cap_table
 from p2pledger.engine.rpc.arguments import copy_signature
-from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.cap_table import (
@@ -33,13 +33,15 @@ from p2pledger.primitives.market.cap_table import (
 )
 from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES, extend_history_hash
 from p2pledger.primitives.market.lookalikes import skeleton
+from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.cap_table import CapTable
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market, PartialMarket
 from p2pledger.services.importing.run import exclusive
-from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
+from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import Progress, Row, Staging, State
 from p2pledger.services.importing.standing import Standing
 from p2pledger.services.ocf.package import Item, Package, read_package

@@ -8,8 +8,8 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final, TypeVar, cast
 
-from p2pledger.client.api.cap_table import ViewSource, fetch_cap_table, fetch_journal
-from p2pledger.client.api.queries import Viewed
+from p2pledger.client.api.reading.cap_table import ViewSource, fetch_cap_table, fetch_journal
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Asset

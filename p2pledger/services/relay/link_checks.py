@@ -13,9 +13,10 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.conditions.cross_ledger import LedgerLink
 from p2pledger.primitives.chain.blocks import Block, Header

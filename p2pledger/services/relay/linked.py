@@ -27,20 +27,22 @@ import trio
 from p2pledger.client.access.connecting import connect
 from p2pledger.client.access.consortium import has_genesis
 from p2pledger.client.access.remote import issuer_of, require_asset
-from p2pledger.client.api.amendments import confirm_dropped_items, fetch_terms
-from p2pledger.client.api.client import CannotConnect, ConnectionLost, Outcome, RequestFailed, TimedOut
-from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.expiry import with_expiry
+from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.ledger_base import build_ledger_draft, fetch_ledger_names
-from p2pledger.client.api.prefixes import is_full_id
-from p2pledger.client.api.retired import fetch_retention_status
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.amendments import confirm_dropped_items, fetch_terms
+from p2pledger.client.api.preparing.expiry import with_expiry
+from p2pledger.client.api.preparing.prefixes import is_full_id
+from p2pledger.client.api.reading.retired import fetch_retention_status
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.background import background_tasks
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.features.cross_ledger.packing import vote_key
-from p2pledger.primitives.chain.transactions import Issue, Operation
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.changes import AssetCap, LinkLedger, decode_change
@@ -53,6 +55,7 @@ from p2pledger.primitives.responses.cross_ledger import CrossTrade, LedgerLinkLi
 from p2pledger.primitives.responses.governance import ProposalLine
 from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.schema.fields import Account, TimeMs
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.relay.descriptions import Description

@@ -29,14 +29,16 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, ConnectionLost, Outcome, ProofsAnswer, Refused, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.outcomes import Outcome, Refused
 from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.proofs import parse
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed
 from p2pledger.engine.rpc.fetch import fetch_certified_headers
 from p2pledger.engine.rpc.staleness import allow_stale
-from p2pledger.engine.server.monitoring import (
+from p2pledger.engine.server.observability.monitoring import (
     Metrics,
     Probe,
     Status,
@@ -48,7 +50,7 @@ from p2pledger.engine.server.monitoring import (
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -61,6 +63,8 @@ from p2pledger.primitives.market.cross_ledger import (
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.cross_ledger import AwaitedVote, LedgerLinkLine
+from p2pledger.primitives.responses.queries import ProofsAnswer
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.relay.views import awaited_from, hash_of, links_of, next_block_of_any, votes_on
 
 _log: Final = logging.getLogger("p2pledger.relay")

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
-from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.checks.upgrade_risks import is_risk_accepted
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.upgrade_risks import is_risk_accepted
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.conditions.calendars import calendar_key
 from p2pledger.primitives.errors import InvalidInput

@@ -9,9 +9,10 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, Viewed
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.responses.cross_ledger import (
     AwaitedVotes,

@@ -16,15 +16,10 @@ from typing import Final
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import (
-    CLIENT,
-    CannotConnect,
-    LocalIdentity,
-    Refused,
-    Session,
-    connect,
-    open_session,
-)
+from p2pledger.engine.network.events import CLIENT
+from p2pledger.engine.network.handshake import LocalIdentity, Refused
+from p2pledger.engine.network.transport.opening import CannotConnect, connect, open_session
+from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import trio
 
-from p2pledger.engine.server.children import module_command, start_child
+from p2pledger.engine.server.hosting.children import module_command, start_child
 from p2pledger.services.rscoin.committee import address_of
 from p2pledger.services.rscoin.protocol import RscoinFailed
 

@@ -10,12 +10,14 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.client import Client, Outcome, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.ledger_base import fetch_ledger_names
-from p2pledger.client.api.party_cache import fetch_names
-from p2pledger.client.api.references import names_with_accounts
-from p2pledger.client.api.signing import keys_for, policy_keys
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.party_cache import fetch_names
+from p2pledger.client.api.preparing.references import names_with_accounts
+from p2pledger.client.api.sending.signing import keys_for, policy_keys
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair

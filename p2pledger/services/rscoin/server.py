@@ -14,11 +14,13 @@ from typing import Final
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import OBSERVER, CannotConnect, Identity, LocalIdentity, Refused, open_session
+from p2pledger.engine.network.events import OBSERVER, Identity
+from p2pledger.engine.network.handshake import LocalIdentity, Refused
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Callers
 from p2pledger.engine.network.transport.listening import open_listeners
+from p2pledger.engine.network.transport.opening import CannotConnect, open_session
 from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES, MAX_SESSIONS
-from p2pledger.engine.server.monitoring import Metrics, Probe, Status, serving_status
+from p2pledger.engine.server.observability.monitoring import Metrics, Probe, Status, serving_status
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.rscoin import SHARD_SIZE, MintetteAddress

@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from pathlib import Path
 
-from p2pledger.client.api.client import Outcome, RequestFailed
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key

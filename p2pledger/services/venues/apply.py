@@ -15,18 +15,20 @@ from typing import Final, NamedTuple
 import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import ConnectionLost, RequestFailed, TimedOut
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
 from p2pledger.market.features.drafts.rules import MOST_OPEN
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import PartialMarket
 from p2pledger.services.importing.run import exclusive
-from p2pledger.services.importing.sending import DRAFT_DAYS, refusal, salt_of
+from p2pledger.services.importing.sending import DRAFT_DAYS, refusal
 from p2pledger.services.importing.standing import free_key_path
 from p2pledger.services.venues.file import Problem, read_venue_file
 from p2pledger.services.venues.gateway import gateway_problems

@@ -10,8 +10,9 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.index import connect_index
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.trading import (

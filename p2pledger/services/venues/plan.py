@@ -16,10 +16,10 @@ from typing import Final, TypeAlias, TypeVar
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, calendar_key
 from p2pledger.market.conditions.venues import Venue
 from p2pledger.market.features.exchange.venue_rules import MAX_BOOKS_OF_A_SECURITY
@@ -30,17 +30,17 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, SetBook, SetBookPhase
 from p2pledger.primitives.names import AssetKind, asset_text, match_known_name, opened_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.directory import DirectoryLine
 from p2pledger.primitives.responses.trading import MAX_ACCOUNTS, BookLine
-from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.schema.amendments import TermVersions, encode_terms, with_guard
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.importing.market import Market, PartialMarket
-from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile
 from p2pledger.services.venues.steps import Kind, Status, Step, StepLine

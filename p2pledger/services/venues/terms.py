@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from p2pledger.client.api.zones import with_offsets
+from p2pledger.client.api.preparing.zones import with_offsets
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import instruments
 from p2pledger.market.conditions.calendars import CalendarRow
@@ -17,7 +17,8 @@ from p2pledger.primitives.market.calendars import MAX_OFFSET_CHANGES, SetCalenda
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.amendments import parse_amendment
-from p2pledger.primitives.notation.operations import Names, format_operation_fields
+from p2pledger.primitives.notation.operations import format_operation_fields
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.schema.amendments import TermVersions, encode_terms, stated_fields
 from p2pledger.primitives.schema.forms import Operation

@@ -17,10 +17,3 @@ and health use a session with the node.
     launcher.py     starts that process for a cluster or a demo
     static/         the explorer (docs/start/explorer.md)
 """
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

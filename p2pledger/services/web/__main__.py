@@ -17,11 +17,9 @@ if __name__ == "__main__":
 
 import trio
 
-from p2pledger.engine.server.children import end_with_parent
-from p2pledger.engine.server.runner import LOG_FORMAT
+from p2pledger.engine.server.hosting.children import end_with_parent
+from p2pledger.engine.server.hosting.runner import LOG_FORMAT
 from p2pledger.services.web.serving import give_way, serve
-
-__all__ = ["main"]
 
 
 def main() -> None:

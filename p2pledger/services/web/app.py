@@ -59,8 +59,6 @@ from p2pledger.services.web.problems import response_to
 from p2pledger.services.web.resources import Resource, views
 from p2pledger.services.web.tokens import Token, read_token
 
-__all__ = ["API", "application"]
-
 STATIC: Final = Path(__file__).parent / "static"
 RESOURCES: Final = (
     *submitting.RESOURCES,  # Routes are tried in order, and these are the busiest.

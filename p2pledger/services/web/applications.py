@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from typing import Annotated, Any, Final
 
-from p2pledger.client.api.application_results import (
+from p2pledger.client.api.code.application_results import (
     decode_result,
     encode_arguments,
     events_of,

@@ -9,10 +9,10 @@ from heapq import merge
 from itertools import groupby
 from typing import Annotated, Any, Final
 
-from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, operations_of
-from p2pledger.client.api.approvals import OPEN_STATUSES
-from p2pledger.client.api.labels import identifiers_in
-from p2pledger.client.api.signer_context import referenced_records
+from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of
+from p2pledger.client.api.drafting.approvals import OPEN_STATUSES
+from p2pledger.client.api.reading.labels import identifiers_in
+from p2pledger.client.api.reading.signer_context import referenced_records
 from p2pledger.market.features.approvals.rules import ApprovalRow
 from p2pledger.market.features.approvals.views import request_line, requests_of
 from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of

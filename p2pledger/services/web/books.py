@@ -6,8 +6,8 @@ import re
 from functools import partial
 from typing import Annotated, Final
 
-from p2pledger.client.api.events import parse_cursor
-from p2pledger.client.api.executions import Execution, to_execution
+from p2pledger.client.api.features.events import parse_cursor
+from p2pledger.client.api.features.executions import Execution, to_execution
 from p2pledger.market.history.execution_streams import account_stream, entry_of
 from p2pledger.market.index import tape
 from p2pledger.market.index.executions import executions_at, may_read_execution, settled_fills, stream_page

@@ -15,23 +15,22 @@ from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.applications.notation import call_text
 from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.parameters import limits_of
-from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.drafts import without_stamp
-from p2pledger.primitives.notation.operations import Names, format_operation_fields
+from p2pledger.primitives.notation.operations import format_operation_fields
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.applications import Rejection, rejection_of
 from p2pledger.primitives.responses.idempotency import KeyUses
 from p2pledger.primitives.schema.field_types import Account, Digest
-from p2pledger.primitives.schema.forms import operation_name, within
+from p2pledger.primitives.schema.forms import Operation, operation_name, within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 from p2pledger.services.web.votes import Step, VoteLine, steps_of, votes_of
-
-__all__ = ["RESOURCES", "BlockLine", "BlockName", "OperationLine", "block_line", "height_named", "operation_lines"]
 
 Height = Annotated[str, within(0, 20)]
 BlockName = Annotated[str, within(1, 64)]

@@ -6,16 +6,14 @@ from collections import defaultdict
 from contextlib import suppress
 from typing import Final
 
+from p2pledger.engine.application import NotEntitled
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.views import losses
-from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
-
-__all__ = ["RESOURCES"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from typing import Annotated, Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.cap_table import Chain, ViewSource, fetch_certificate_chain
-from p2pledger.client.api.queries import Viewed
+from p2pledger.client.api.reading.cap_table import Chain, ViewSource, fetch_certificate_chain
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.certificates import class_of
 from p2pledger.market.conditions.restrictions import restriction_of

@@ -30,7 +30,7 @@ import trio
 from starlette.types import ASGIApp, Message, Scope
 
 from p2pledger.engine.network.transport.listening import unmap_ipv4
-from p2pledger.engine.server.monitoring import Metrics, label_set
+from p2pledger.engine.server.observability.monitoring import Metrics, label_set
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.tls import ServerTls, tls_failure
 from p2pledger.services.web.problems import Problematic, response_to

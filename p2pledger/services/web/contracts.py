@@ -28,8 +28,6 @@ from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Limit, Offset, Resource, read
 
-__all__ = ["RESOURCES", "projected"]
-
 
 @dataclass(frozen=True, slots=True)
 class Words:

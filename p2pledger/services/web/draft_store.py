@@ -16,14 +16,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.api.drafts import MAX_DRAFT_BYTES, Draft
+from p2pledger.client.api.drafting.drafts import MAX_DRAFT_BYTES, Draft
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.read_context import ReadContext
-
-__all__ = ["MOST_DRAFTS", "MOST_DRAFTS_EACH", "Tray", "Waiting"]
 
 MOST_DRAFTS: Final = 1_000
 MOST_DRAFTS_EACH: Final = 50

@@ -16,14 +16,14 @@ from functools import partial
 from itertools import product
 from typing import Annotated, Any, Final
 
-from p2pledger.client.api.booking_warnings import encode_deals, require_new_in_file
-from p2pledger.client.api.draft_stamps import require_single_route, require_usable
-from p2pledger.client.api.drafts import Draft, posted_drafts_signed_by, require_posted_contents
-from p2pledger.client.api.idempotency import attach_key
-from p2pledger.client.api.ledger import no_signers_error
-from p2pledger.client.api.order_disclosure import restrictive_orders
-from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.references import INSTRUCTION_KIND
+from p2pledger.client.api.checks.booking_warnings import encode_deals, require_new_in_file
+from p2pledger.client.api.checks.order_disclosure import restrictive_orders
+from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable
+from p2pledger.client.api.drafting.drafts import Draft, posted_drafts_signed_by, require_posted_contents
+from p2pledger.client.api.ledger_base import no_signers_error
+from p2pledger.client.api.preparing.references import INSTRUCTION_KIND
+from p2pledger.client.api.sending.idempotency import attach_key
+from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor
 from p2pledger.market.conditions.parties import customer_of, holder_of
 from p2pledger.primitives.chain.transactions import SetPolicy
@@ -32,7 +32,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.recovery import OrderRecovery, StartRecovery
 from p2pledger.primitives.notation.values import operation_kind
-from p2pledger.primitives.responses.views import Signers
+from p2pledger.primitives.responses.directory import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL, schema_of
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
@@ -45,8 +45,6 @@ from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand, File
 from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
-
-__all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures", "once")

@@ -24,8 +24,6 @@ from p2pledger.engine.network.transport.callers import address_group
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web.problems import Problematic, response_to
 
-__all__ = ["Guard", "Reach"]
-
 API: Final = "/api/v1"
 MOST_BODY_BYTES: Final = 1_048_576
 _BODY_WITHIN_S: Final = 20.0

@@ -24,8 +24,6 @@ from p2pledger.services.web.resources import Limit, Resource, read
 from p2pledger.services.web.searching import instruction_named
 from p2pledger.services.web.votes import Step, steps_of
 
-__all__ = ["IN_TIME", "QUEUED", "RESOURCES", "open_of"]
-
 MaybeAccount = Annotated[Account, OPTIONAL]
 Word = Annotated[str, within(0, 35)]
 AfterDue = Annotated[bytes, within(0, 41)]

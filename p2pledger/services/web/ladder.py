@@ -18,8 +18,6 @@ from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
-__all__ = ["RESOURCES"]
-
 
 @dataclass(frozen=True, slots=True)
 class RungPart:

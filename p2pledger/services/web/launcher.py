@@ -17,10 +17,8 @@ import trio
 
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.network.transport.listening import listening_socket
-from p2pledger.engine.server.children import end_child, module_command, open_child
+from p2pledger.engine.server.hosting.children import end_child, module_command, open_child
 from p2pledger.primitives.errors import InvalidInput
-
-__all__ = ["address_in", "explorer_beside", "folder_of", "is_installed", "listening_on", "require_installed"]
 
 _ADDRESS_FILE: Final = "explorer.address"
 _LOG_FILE: Final = "explorer.log"

@@ -22,12 +22,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from p2pledger.client.api.events import parse_cursor
+from p2pledger.client.api.features.events import parse_cursor
 from p2pledger.market.index.node_access import NO_LIMIT, AccessLimit
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import Position
-from p2pledger.primitives.schema.forms import Account
+from p2pledger.primitives.schema.fields import Account
 from p2pledger.services.web.chain import block_line
 from p2pledger.services.web.freshness import Watch
 from p2pledger.services.web.guests import guest_party
@@ -37,8 +37,6 @@ from p2pledger.services.web.problems import Problematic, problem_of
 from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import parameters_of
 from p2pledger.services.web.tokens import Token
-
-__all__ = ["Live"]
 
 MOST_STREAMS: Final = 256
 _MAX_GUEST_STREAMS: Final = 64

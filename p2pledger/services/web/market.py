@@ -20,8 +20,6 @@ from p2pledger.primitives.text.prices import price_text
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import After, Limit, Resource, read
 
-__all__ = ["RESOURCES"]
-
 AfterAsset = Annotated[AssetName, OPTIONAL]
 
 

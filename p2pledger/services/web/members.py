@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from p2pledger.client.api.events import Changed, Event, Moved, events_of, parse_cursor
+from p2pledger.client.api.features.events import Changed, Event, Moved, events_of, parse_cursor
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Party
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.primitives.deferred import dataclass
@@ -23,8 +23,6 @@ from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
-
-__all__ = ["RESOURCES", "happened"]
 
 MaybeAsset = Annotated[AssetName, OPTIONAL]
 AfterReference = Annotated[Reference, OPTIONAL]

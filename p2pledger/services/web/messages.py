@@ -11,8 +11,6 @@ from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Offset, Resource, do
 from p2pledger.services.web.services import Errand
 
-__all__ = ["RESOURCES"]
-
 
 @dataclass(frozen=True, slots=True)
 class MessageLine:

@@ -7,10 +7,11 @@ from typing import Any
 
 import trio
 
-from p2pledger.client.api.client import Client, Outcome
-from p2pledger.client.api.draft_stamps import with_stamp
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.drafting.draft_stamps import with_stamp
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.read_context import ANSWER_S

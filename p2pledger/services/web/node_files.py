@@ -14,7 +14,7 @@ from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
 from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.network.admission import Admission
-from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.events import CLIENT, Identity
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.market.index.node_access import NO_LIMIT, AccessLimit
@@ -26,8 +26,6 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.typed_times import read_day, read_time
 from p2pledger.services.web.read_context import ANSWER_S, NO_KEY, ReadContext
 from p2pledger.services.web.tokens import Token
-
-__all__ = ["Shelf", "height_of"]
 
 _INDEX_WITHIN_S: Final = 3.0
 

@@ -16,13 +16,16 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.node_selection import health_of
-from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused, Outcome
-from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.index import IndexClient, connect_index
-from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.reading.index import IndexClient, connect_index
+from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.cluster.index_folder import places_of
 from p2pledger.cluster.node_health import NO_ANSWER
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import Endpoint, NodeRefused
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.blocks import Block
@@ -31,8 +34,6 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.web.node_clients import Drafter, Relay
 from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.validator_proofs import Turns
-
-__all__ = ["Desk", "places_of"]
 
 _PATIENCE_S: Final = 5.0
 """How long a request waits for an unreachable node."""

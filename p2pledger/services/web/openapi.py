@@ -7,15 +7,13 @@ from typing import Any
 
 from p2pledger import __version__
 from p2pledger.primitives.notation.descriptions import describe_expected
-from p2pledger.primitives.schema.forms import Choice, Field, Number, Switch, Text
+from p2pledger.primitives.schema.fields import Choice, Field, Number, Switch, Text
 from p2pledger.services.web.freshness import MIN_HEIGHT_HEADER
 from p2pledger.services.web.problems import MEDIA_TYPE, Problem
 from p2pledger.services.web.records import Schema, components, schema_of
 from p2pledger.services.web.resources import BYTES, JSON, Resource
 from p2pledger.services.web.services import File
 from p2pledger.services.web.submitting import MAX_TRANSACTIONS, submit_many
-
-__all__ = ["described"]
 
 
 def described(resources: Iterable[Resource]) -> dict[str, Any]:

@@ -14,8 +14,6 @@ from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web.access_log import note
 
-__all__ = ["MEDIA_TYPE", "Problem", "Problematic", "problem_of", "response_to"]
-
 MEDIA_TYPE: Final = "application/problem+json"
 _TYPE: Final = "urn:p2pledger:problem:"
 _STATUS: Final = {

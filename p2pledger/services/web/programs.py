@@ -8,15 +8,15 @@ from contextlib import suppress
 from functools import partial
 from typing import Annotated, Final
 
-from p2pledger.client.api.program_files import MAX_GETTERS, asset_from_output, parse_interface
-from p2pledger.client.api.program_history import to_run
+from p2pledger.client.api.code.program_files import MAX_GETTERS, asset_from_output, parse_interface
+from p2pledger.client.api.code.program_history import to_run
 from p2pledger.client.programs.interface import AbiEntry
 from p2pledger.client.programs.values import AbiCoder, signature_text, value_text
 from p2pledger.market.features.programs.host import accounts_at
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.programs import ProgramLine, ProgramRun, ProgramRuns
-from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.read_context import ReadContext, refusals

@@ -24,8 +24,6 @@ from p2pledger.services.web.resources import Resource, do, read
 from p2pledger.services.web.searching import instruction_named
 from p2pledger.services.web.services import Errand, File
 
-__all__ = ["RESOURCES"]
-
 RecordName = Annotated[str, within(1, 160)]
 _MOST_HEADERS: Final = 1_000
 """The maximum number of descendants that are searched for a finalisation certificate."""

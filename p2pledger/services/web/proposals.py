@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from p2pledger.client.api.proposals import change_to_table, option_names
+from p2pledger.client.api.preparing.proposals import change_to_table, option_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.changes import SetVotingRule
 from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement, VoterLine

@@ -15,7 +15,7 @@ from difflib import get_close_matches
 from math import inf
 from typing import Any, Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import Asset, Party
@@ -27,17 +27,14 @@ from p2pledger.market.index.reader import PastState
 from p2pledger.market.overview.directory import label_lines
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
-from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import parse_field
+from p2pledger.primitives.notation.parser import parse_field
 from p2pledger.primitives.responses.pages import merge_pages
-from p2pledger.primitives.schema.forms import AssetName, Field
-
-__all__ = ["ANSWER_S", "NO_KEY", "TooLong", "refusals"]
+from p2pledger.primitives.schema.fields import AssetName, Field
 
 _T = TypeVar("_T")
 ANSWER_S: Final = 10.0
@@ -278,6 +275,3 @@ def refusals() -> Iterator[None]:
         raise InvalidInput(str(refusal), code="not_entitled") from None
     except PeerFault as fault:
         raise InvalidInput(str(fault), code="bad_arguments") from None
-
-
-add_released_names(__name__)

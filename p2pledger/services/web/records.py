@@ -26,8 +26,6 @@ from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import to_json_value
 
-__all__ = ["Schema", "Telling", "components", "json_of", "schema_of"]
-
 Schema: TypeAlias = dict[str, Any]
 _COUNTS: Final = frozenset({"holders", "height", "count", "open_count", "greatest_age", "closed_out", "unpriced"})
 """Integer fields that are not amounts, in records that have amounts."""

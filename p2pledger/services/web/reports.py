@@ -33,8 +33,6 @@ from p2pledger.services.iso20022.financing import financing_test
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Offset, Resource, page_of, read
 
-__all__ = ["RESOURCES"]
-
 MaybeAccount = Annotated[Account, OPTIONAL]
 Word = Annotated[str, within(0, 40)]
 

@@ -23,25 +23,12 @@ from starlette.requests import Request
 from p2pledger.market.overview.views import ARGUMENTS, VIEWS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import defaults_of, suggest_closest
-from p2pledger.primitives.notation.operations import Names, parse_field
+from p2pledger.primitives.notation.parser import parse_field
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import (
-    OPTIONAL,
-    Blob,
-    Digest,
-    Field,
-    Number,
-    PublicKey,
-    SchemaFields,
-    Signature,
-    Switch,
-    Text,
-    schema_of,
-    within,
-)
+from p2pledger.primitives.schema.fields import Blob, Digest, Field, Number, PublicKey, Signature, Switch, Text
+from p2pledger.primitives.schema.forms import OPTIONAL, SchemaFields, schema_of, within
 from p2pledger.services.web.read_context import ReadContext
-
-__all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]
 
 BYTES: Final = "application/octet-stream"
 JSON: Final = "application/json"

@@ -26,8 +26,6 @@ from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
-__all__ = ["RESOURCES", "instruction_named"]
-
 _MOST: Final = 20
 """The maximum number of results."""
 _MOST_COMPARED: Final = 20_000

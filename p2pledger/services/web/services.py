@@ -14,8 +14,6 @@ from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.node_session import Desk, FinalBlock
 from p2pledger.services.web.read_context import ReadContext
 
-__all__ = ["Errand", "File"]
-
 _T = TypeVar("_T")
 Looking: TypeAlias = Callable[[Callable[[ReadContext], Any]], Awaitable[Any]]
 

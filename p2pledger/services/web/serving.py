@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from p2pledger.engine import system
-from p2pledger.engine.server.monitoring import Probe, Status, blocked_status, serving_status
+from p2pledger.engine.server.observability.monitoring import Probe, Status, blocked_status, serving_status
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.services.web.access_log import AccessLog
 from p2pledger.services.web.app import application
@@ -21,8 +21,6 @@ from p2pledger.services.web.guard import Reach
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.node_session import Desk
-
-__all__ = ["give_way", "serve"]
 
 DRAFTS_FOLDER: Final = "drafts"
 _AT_ONCE: Final = 4

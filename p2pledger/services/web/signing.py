@@ -18,7 +18,8 @@ from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.responses.matching import InstructionTerms
 from p2pledger.primitives.responses.signing import KeyNameLine, RecordSummary
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
-from p2pledger.primitives.schema.forms import Choice, Field, ListOf, Record, Row, operation_name, within
+from p2pledger.primitives.schema.fields import Choice, Field
+from p2pledger.primitives.schema.forms import ListOf, Record, Row, operation_name, within
 from p2pledger.services.web.read_context import MAX_OWNERS, ReadContext, TooLong
 from p2pledger.services.web.resources import Resource, read
 

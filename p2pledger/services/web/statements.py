@@ -10,8 +10,8 @@ from typing import Annotated, Final
 
 import trio
 
-from p2pledger.client.api.account_statement import SHARE_BUCKET, Balance, Line, account_statement
-from p2pledger.client.api.prefixes import is_full_id
+from p2pledger.client.api.preparing.prefixes import is_full_id
+from p2pledger.client.api.reading.account_statement import SHARE_BUCKET, Balance, Line, account_statement
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
@@ -20,8 +20,6 @@ from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.read_context import ANSWER_S, ReadContext, TooLong
 from p2pledger.services.web.resources import Resource, do
 from p2pledger.services.web.services import Errand
-
-__all__ = ["RESOURCES"]
 
 MOST_LINES: Final = 10_000
 

@@ -15,9 +15,9 @@ from operator import itemgetter
 from typing import Annotated, Final
 
 from p2pledger import core
-from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.hash_locks import confirm_claims
-from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.client.api.checks.hash_locks import confirm_claims
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.engine.node.priority import is_urgent
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
@@ -37,8 +37,6 @@ from p2pledger.services.web.access_log import note
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand
-
-__all__ = ["RESOURCES", "OutcomeAnswer", "Seconds", "delivered"]
 
 Seconds = Annotated[int, within(0, 60)]
 MAX_TRANSACTIONS: Final = 1_000

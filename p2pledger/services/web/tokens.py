@@ -20,8 +20,6 @@ from p2pledger.primitives.schema.forms import reader_of, schema_of, values_of, w
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.services.web.access_log import note
 
-__all__ = ["LONGEST_MS", "Token", "read_token"]
-
 LONGEST_MS: Final = 86_400_000
 _MOST_LETTERS: Final = 1_024
 _SIGNATURE_BYTES: Final = 64

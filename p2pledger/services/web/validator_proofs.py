@@ -18,8 +18,6 @@ from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.read_context import ReadContext
 
-__all__ = ["Turns"]
-
 
 class Turns:
     """A thread-safe cache of validator-set proofs."""

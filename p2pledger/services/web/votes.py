@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import Final
 
-from p2pledger.engine.server.timings import read_timing
+from p2pledger.engine.server.observability.timings import read_timing
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
-
-__all__ = ["RESOURCES", "Step", "VoteLine", "steps_of", "votes_of"]
 
 _CATCHING_UP_MS: Final = 60_000
 """Empty blocks with older timestamps are catching up after a halt or a clock jump, and do not count as delays."""

@@ -9,7 +9,7 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, ca
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.tracking import track_transactions
+from p2pledger.client.api.sending.tracking import track_transactions
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")

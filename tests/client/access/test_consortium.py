@@ -6,17 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.client.access.consortium import (
-    Consortium,
-    MemberPlan,
-    load_genesis,
-    load_node_key,
-    suggest_name,
-    validator_names,
-)
+from p2pledger.client.access.consortium import Consortium, MemberPlan, load_genesis, load_node_key, validator_names
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.names import genesis_account_id
+from p2pledger.primitives.names import genesis_account_id, suggest_name
 
 
 def test_the_default_is_the_joint_bond_ledger() -> None:

@@ -8,16 +8,17 @@ from typing import Any, NamedTuple
 
 import trio
 
-from p2pledger.client.api.amendments import build_amendment, fetch_terms
-from p2pledger.client.api.upgrade_risks import accept_risk
+from p2pledger.client.api.checks.upgrade_risks import accept_risk
+from p2pledger.client.api.preparing.amendments import build_amendment, fetch_terms
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, ServiceBond
-from p2pledger.primitives.market.calendars import NO_OFFSET, CashTolerance, HalfDay, Lateness, OffsetChange, SetCalendar
+from p2pledger.primitives.market.calendars import CashTolerance, HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.channels import OpenChannel
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible
@@ -40,10 +41,12 @@ from p2pledger.primitives.market.repos import AgreeRepoTerms
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.market.trading import AuctionRule, BookPhase, PhaseChange, SetBook
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.notation.operations import Names, format_fields
+from p2pledger.primitives.notation.operations import format_fields
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.amendments import key_of
 from p2pledger.primitives.schema.forms import Operation, schema_of
+from p2pledger.primitives.text.dates import NO_OFFSET
 from p2pledger.primitives.text.rates import read_rate
 from tests.client.api.world_node import WorldNode
 from tests.market.features.contracts.contracts import agreed, loan

@@ -7,9 +7,9 @@ import trio
 
 from p2pledger.client.api.client import Client
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import VALIDATOR, Event, Received
+from p2pledger.engine.network.events import VALIDATOR, Event, Received
 from p2pledger.engine.network.handshake import LocalIdentity
-from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.primitives.chain.messages import Message, decode_message
 from p2pledger.primitives.keys import Keypair
 from tests.engine.server.small_node import BANK_KEY, genesis_of, node_key

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 from decimal import Decimal
 
-from p2pledger.client.api.block_contents import fetch_transactions
+from p2pledger.client.api.reading.block_contents import fetch_transactions
 from tests.client.api.market_calls import BOND, CASH, bonds
 from tests.polling import await_until
 

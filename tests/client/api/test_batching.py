@@ -11,9 +11,10 @@ from trio.testing import wait_all_tasks_blocked
 
 import p2pledger
 from p2pledger import Ledger, Reason, Transfer, asset_id
-from p2pledger.client.api.client import NotFinalInTime, RequestFailed
+from p2pledger.client.api.sending.deliveries import NotFinalInTime
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.rpc import batching
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.serving import queries as serving
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES

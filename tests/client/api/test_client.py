@@ -10,20 +10,15 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from p2pledger.client.api.client import (
-    CannotConnect,
-    ConnectionLost,
-    NodeRefused,
-    Outcome,
-    RequestFailed,
-    TimedOut,
-)
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.transaction_lookup import outcomes_from_index
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.reading.transaction_lookup import outcomes_from_index
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.cluster.settle import settle
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.chain.messages import (

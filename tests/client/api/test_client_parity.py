@@ -10,9 +10,9 @@ import pytest
 
 import p2pledger
 from p2pledger import Transfer, aio, asset_id, sync
-from p2pledger.client.api.index import Earlier
-from p2pledger.client.api.outbox import Outbox, OutboxEntry
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.reading.index import Earlier
+from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry
 from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.errors import InvalidInput

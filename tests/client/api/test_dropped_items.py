@@ -7,7 +7,8 @@ import pytest
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.schema.amendments import term_fields
-from p2pledger.primitives.schema.forms import Day, Record
+from p2pledger.primitives.schema.fields import Day
+from p2pledger.primitives.schema.forms import Record
 from tests.client.api.amended_records import CASE_OF, amend, send, with_record
 from tests.market.market_world import BOND, OTHER_CASH, SHARE, account
 from tests.market.trading import TODAY

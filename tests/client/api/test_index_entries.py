@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.client.api.events import read_entry
+from p2pledger.client.api.features.events import read_entry
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.executions import ExecutionEntry
 

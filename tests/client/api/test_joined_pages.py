@@ -2,12 +2,15 @@
 
 import pytest
 
-from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.instruments import views as instrument_views
 from p2pledger.market.overview import views
 from p2pledger.market.reading import budget
-from p2pledger.primitives.responses.views import BreakLine, unpack
+from p2pledger.market.reading.access import NoView
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import BreakLine
 from tests.market.features.netting.house import NET, house
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.reading.full_market import ALICE, market
@@ -26,7 +29,7 @@ class Local(Queries):
         try:
             known = name if self.has_pages else name.replace("_page", "_unknown")
             data = views.view(self.world.version, self.world.place, key("alice").public_key, known, arguments)
-        except views.NoView as refusal:
+        except NoView as refusal:
             raise RequestFailed(refusal.sentence, code=refusal.code) from None
         return Viewed(self.world.height, b"", unpack(kind, data))
 

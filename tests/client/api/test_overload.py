@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from p2pledger.client.api.deliveries import WentBack
+from p2pledger.client.api.sending.deliveries import WentBack
 from p2pledger.engine.rpc.send_window import MIN_WINDOW
 from p2pledger.primitives.chain.messages import Settled, Submitted
 from p2pledger.primitives.chain.transactions import Issue

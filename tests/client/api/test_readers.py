@@ -8,27 +8,29 @@ from typing import Any
 import pytest
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.transaction_lookup import outcome_from_blocks
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.transaction_lookup import outcome_from_blocks
 from p2pledger.cluster.proofs import fetch_holding_proof
+from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table, holding_key
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import OBSERVER
-from p2pledger.engine.network.handshake import LocalIdentity
-from p2pledger.engine.network.transport import Refused, connect, open_session
-from p2pledger.engine.server import ServerConfig
-from p2pledger.engine.server.serve import RunningServer
+from p2pledger.engine.network.events import OBSERVER
+from p2pledger.engine.network.handshake import LocalIdentity, Refused
+from p2pledger.engine.network.transport.opening import connect, open_session
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.server.running import RunningServer
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.market.reading.readers import ENTITLED, READERS, TABLES, Tells
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Member
-from p2pledger.primitives.chain.transactions import Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Transaction, Transfer
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,

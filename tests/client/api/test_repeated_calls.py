@@ -12,7 +12,7 @@ import trio
 
 import p2pledger
 from p2pledger import Ledger, Reason
-from p2pledger.client.api.outbox import Outbox, OutboxEntry
+from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry
 from p2pledger.primitives.chain.transactions import Issue
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, send_transfer
 from tests.engine.server import small_node
@@ -30,7 +30,7 @@ async def ledger_with_running_clock(cluster):
 
 
 def let_next_transaction_expire(ledger, other, monkeypatch):
-    monkeypatch.setattr("p2pledger.client.api.deliveries._VALIDITY_BLOCKS", 5)
+    monkeypatch.setattr("p2pledger.client.api.sending.deliveries._VALIDITY_BLOCKS", 5)
 
     async def make_blocks():
         ledger.client.before_submit = None
@@ -92,7 +92,9 @@ async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(t
         before = await bonds(ledger, "broker-2")
 
         async def fill_disk():
-            monkeypatch.setattr("p2pledger.client.api.outbox.os", SimpleNamespace(**{**vars(os), "pwrite": full}))
+            monkeypatch.setattr(
+                "p2pledger.client.api.sending.outbox.os", SimpleNamespace(**{**vars(os), "pwrite": full})
+            )
 
         ledger.client.before_submit = fill_disk
         [result] = await gather(send_transfer(ledger))

@@ -1,6 +1,6 @@
 """The fast path prepares nothing from the answers of a stale node."""
 
-from p2pledger.client.api.fast_path import Lookups
+from p2pledger.client.api.preparing.fast_path import Lookups
 from p2pledger.engine.rpc import failover
 from p2pledger.primitives.responses.freshness import Staleness
 from tests.client.api.market_calls import local_cluster, transfer_call

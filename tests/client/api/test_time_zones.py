@@ -8,10 +8,12 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from p2pledger.client.api.zones import offsets_of, with_offsets
+from p2pledger.client.api.preparing.zones import offsets_of, with_offsets
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.calendars import MAX_OFFSET_CHANGES, NO_OFFSET, OffsetChange, SetCalendar
-from p2pledger.primitives.notation.operations import Names, parse_operation
+from p2pledger.primitives.market.calendars import MAX_OFFSET_CHANGES, OffsetChange, SetCalendar
+from p2pledger.primitives.notation.parser import parse_operation
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.text.dates import NO_OFFSET
 
 
 def ms(year: int, month: int, day: int, hour: int = 0) -> int:

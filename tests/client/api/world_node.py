@@ -4,11 +4,13 @@ from contextlib import nullcontext
 
 import trio
 
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.references import expand_references
+from p2pledger.client.api.preparing.references import expand_references
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.market.overview.views import NoView, view
-from p2pledger.primitives.notation.operations import Names, parse_operation
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
+from p2pledger.primitives.notation.parser import parse_operation
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ViewAnswer
 from tests.market.market_world import BOND, account
 from tests.market.small_market import key

@@ -8,7 +8,8 @@ import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.remote import open_wallet
-from p2pledger.client.api.ledger import Ledger, find_payer_and_keys
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.ledger_base import find_payer_and_keys
 from p2pledger.client.confidential.oversight import next_pool_key
 from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.errors import P2PLedgerError

@@ -27,7 +27,7 @@ from p2pledger.client.confidential.reading import note_pages
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.hosting.children import module_command
 from p2pledger.engine.server.state_store import CHECKPOINT_FILE, StateStore
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.names import asset_id

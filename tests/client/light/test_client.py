@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from p2pledger import LightClient, allow_stale
-from p2pledger.client.api.client import RequestFailed
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.votes import Certificate, vote_message
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, PeerFault
 from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, grown, started, trade

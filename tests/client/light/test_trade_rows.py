@@ -3,10 +3,10 @@
 import pytest
 
 from p2pledger import LightClient
-from p2pledger.client.api.client import RequestFailed
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.settlement.rows import leg_key
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, Market, at_noon

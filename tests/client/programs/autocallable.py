@@ -1,6 +1,6 @@
 """Deploys the template ``autocallable``, and publishes the prices that it observes."""
 
-from p2pledger.client.api.program_calls import prepare_deployment
+from p2pledger.client.api.code.program_calls import prepare_deployment
 from p2pledger.client.programs.compiler import template
 from p2pledger.client.programs.values import parse_allowances
 from p2pledger.market.features.programs.rows import program_of

@@ -90,9 +90,8 @@ def test_without_the_extra_only_templates_compile(monkeypatch):
 
 @pytest.mark.slow
 def test_neither_a_node_nor_the_library_loads_the_tools():
-    script = (
-        "import sys, p2pledger.engine.server.process, p2pledger.sync; print({'vyper', 'eth_abi'} & set(sys.modules))"
-    )
+    script = "import sys, p2pledger.engine.server.hosting.process, p2pledger.sync\n"
+    script += "print({'vyper', 'eth_abi'} & set(sys.modules))"
     assert (
         subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "set()\n"
     )

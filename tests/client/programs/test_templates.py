@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from p2pledger.client.api.program_calls import prepare_deployment
+from p2pledger.client.api.code.program_calls import prepare_deployment
 from p2pledger.client.programs.compiler import template
 from p2pledger.market.features.programs.alarms import wake_up_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer

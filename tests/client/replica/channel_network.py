@@ -3,8 +3,8 @@
 from contextlib import asynccontextmanager
 
 from p2pledger import Client, Ledger
-from p2pledger.client.api.client import Endpoint
 from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.engine.server.lying_node import lying
 from tests.engine.server.small_node import BANK_KEY, genesis_of, make_directory, node_key, running

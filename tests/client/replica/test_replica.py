@@ -9,8 +9,8 @@ import trio
 import p2pledger
 from p2pledger import Refused, Transfer, aio, asset_id
 from p2pledger.client.replica import feed
+from p2pledger.client.replica.directory import SNAPSHOT_FILE
 from p2pledger.client.replica.link import LedgerLink
-from p2pledger.client.replica.replica import SNAPSHOT_FILE
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 from p2pledger.replication import (

@@ -12,8 +12,6 @@ from itertools import count
 from tempfile import TemporaryFile
 
 import p2pledger.cli.operating.node
-import p2pledger.cluster.node_recovery
-import p2pledger.oversight.verification.drill
 from p2pledger.engine import system
 from p2pledger.engine.storage.database import Connection
 from p2pledger.market.index.store import Index

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 from p2pledger.cli.app import app
 from p2pledger.cli.usage import narrowed
 from p2pledger.client.access.founding import FoundingFile
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.cli.commands import Done, environment
 from tests.polling import wait_until
 

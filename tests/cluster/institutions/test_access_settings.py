@@ -14,9 +14,9 @@ from p2pledger.market.features.governance.keepers import open_register
 from p2pledger.market.reading.guests import may_have_guests
 from p2pledger.market.reading.readers import is_closed
 from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market.changes import OpenRegister
 from p2pledger.primitives.names import register_code

@@ -9,9 +9,9 @@ from p2pledger.client.access.cards import InstitutionCard
 from p2pledger.client.access.founding import FoundingFile, verify_founder_signatures
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.network_file import NetworkFile
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from tests.cluster.institutions.market import Market, ok, p2pledger

@@ -6,12 +6,13 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.client.api.names import node_names
+from p2pledger.client.api.preparing.names import node_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_of_key, genesis_account_id
-from p2pledger.primitives.notation.operations import Names, parse_operation
+from p2pledger.primitives.notation.parser import parse_operation
+from p2pledger.primitives.notation.values import Names
 from tests.cluster.institutions.market import PATIENCE_S, Market, p2pledger
 
 BOND = "DE0001102580@LATE"

@@ -6,9 +6,9 @@ import trio
 from p2pledger import connect
 from p2pledger.client.access import node_selection
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.cluster import status
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.reasons import Reason
 from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, issue_cash, market_in, vote_in
 

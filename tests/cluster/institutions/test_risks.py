@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger.client.access.founding import FoundingFile
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.cluster.institutions.market import Market, p2pledger
 from tests.polling import wait_until
 

@@ -20,7 +20,7 @@ import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.directory import ClusterState
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.hosting.children import module_command
 from p2pledger.services.fix.gateway.credentials import self_signed
 from p2pledger.services.fix.initiator import connect
 from p2pledger.services.fix.settings import Settings

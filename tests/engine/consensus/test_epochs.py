@@ -29,8 +29,9 @@ from p2pledger.engine.consensus.engine import (
     VoteArrived,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.consensus.simplex.next_epoch import EarlyMessages
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind

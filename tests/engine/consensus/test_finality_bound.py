@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.consensus.engine import BlockArrived, BlockRef
-from p2pledger.engine.consensus.simplex import RecoveredState
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from tests.engine.consensus.simplex_harness import FINALISE, FIRST, KEYPAIRS, NOTARISE, ROOT, VALIDATORS, SimplexHarness
 from tests.engine.consensus.world import make_block, make_vote
 

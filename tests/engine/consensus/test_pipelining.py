@@ -15,7 +15,7 @@ from p2pledger.engine.consensus.engine import (
     Persist,
     VoteArrived,
 )
-from p2pledger.engine.consensus.simplex import RecoveredState
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.votes import Certificate
 from tests.engine.consensus.simplex_harness import (

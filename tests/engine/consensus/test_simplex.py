@@ -32,7 +32,7 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import RecoveredState
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH

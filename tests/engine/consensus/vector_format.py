@@ -38,7 +38,8 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.validators import Validator, Validators

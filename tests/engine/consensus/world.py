@@ -44,7 +44,8 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.chain.validators import Validator, Validators

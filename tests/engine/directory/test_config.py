@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.server import (
+from p2pledger.engine.directory.config import (
     PeerAddress,
     ServerConfig,
     load_config,

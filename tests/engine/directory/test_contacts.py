@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
-from p2pledger.engine.network.effects import OBSERVER, Identity, SessionOpened
+from p2pledger.engine.network.events import OBSERVER, Identity, SessionOpened
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.keys import Keypair

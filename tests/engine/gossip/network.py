@@ -12,14 +12,12 @@ from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.links import TICK_MS, link_id
 from p2pledger.engine.gossip.membership import Resolve
 from p2pledger.engine.gossip.mesh import Mesh
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.effects import Dial, Disconnect, Send
+from p2pledger.engine.network.events import (
     OBSERVER,
-    Dial,
     DialFailed,
-    Disconnect,
     Identity,
     Received,
-    Send,
     SessionClosed,
     SessionOpened,
     TimerFired,

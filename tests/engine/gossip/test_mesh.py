@@ -10,17 +10,8 @@ from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import MAX_ENTRIES, MAX_MESSAGE_BYTES, Envelope
 from p2pledger.engine.gossip.mesh import Mesh
-from p2pledger.engine.network.effects import (
-    OBSERVER,
-    Dial,
-    DialFailed,
-    Disconnect,
-    Identity,
-    Received,
-    Send,
-    SessionClosed,
-    SessionOpened,
-)
+from p2pledger.engine.network.effects import Dial, Disconnect, Send
+from p2pledger.engine.network.events import OBSERVER, DialFailed, Identity, Received, SessionClosed, SessionOpened
 from p2pledger.engine.network.relay import Relay
 from p2pledger.primitives.chain.messages import (
     HavePayloads,

@@ -9,11 +9,11 @@ from p2pledger import core
 from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, build_validator_proof
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.market.execution.genesis_state import genesis_state
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair

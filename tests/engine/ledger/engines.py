@@ -25,12 +25,13 @@ from p2pledger.market.execution.transition import execute_block, execute_block_i
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.hashing import COMMITMENT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.small_market import LIMITS, account, genesis, header, key
 
 PRODUCERS = ("node-0", "node-1", "node-2", "node-3")

@@ -8,19 +8,12 @@ from itertools import product
 import pytest
 
 from p2pledger import _reference, core
+from p2pledger.engine.ledger.attestations import PERIOD_MS, Period, current_period
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_by_name, parameters_in_force
 from p2pledger.engine.ledger.queries import parameters_of
 from p2pledger.market.features.governance.parameters import change_parameters
-from p2pledger.market.features.validators.elastic import (
-    PERIOD_MS,
-    DecisionRow,
-    Finding,
-    Period,
-    current_period,
-    decide,
-    weighted_median,
-)
+from p2pledger.market.features.validators.elastic import DecisionRow, Finding, decide, weighted_median
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Money

@@ -7,7 +7,8 @@ import pytest
 from p2pledger.engine.ledger.rules_in_force import activations, next_activation, rules_version_after
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.securities import securities_root
-from p2pledger.primitives.chain.activation import FIRST_RULES, ActivateRules
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
 from tests.market.small_market import key
 

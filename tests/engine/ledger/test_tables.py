@@ -43,10 +43,11 @@ from p2pledger.engine.ledger.tables import (
     replay_key,
     validators_key,
 )
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance, encumbrance_key
+from p2pledger.market.holdings.buckets import Encumbrance, encumbrance_key
 from p2pledger.market.holdings.due import Due, DueKind, due_key
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import U64_MAX, encode
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.policies import Policy
 

@@ -12,7 +12,8 @@ from p2pledger.engine.ledger.finality import build_validator_proof
 from p2pledger.engine.ledger.proofs import prove
 from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
-from p2pledger.engine.network.effects import VALIDATOR, Disconnect, Identity, Received, SessionOpened, Started
+from p2pledger.engine.network.effects import Disconnect
+from p2pledger.engine.network.events import VALIDATOR, Identity, Received, SessionOpened, Started
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import NodeQueries

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.engine.network.effects import VALIDATOR, Identity
+from p2pledger.engine.network.events import VALIDATOR, Identity
 from p2pledger.engine.network.handshake import Handshake, LocalIdentity
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair

@@ -11,21 +11,15 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.effects import Disconnect, Send, SetTimer
+from p2pledger.engine.network.events import (
     CLIENT,
     VALIDATOR,
-    Compute,
     Computed,
-    Disconnect,
-    Halt,
     Identity,
-    Log,
-    Persist,
     Received,
-    Send,
     SessionClosed,
     SessionOpened,
-    SetTimer,
     Started,
     TimerFired,
 )
@@ -33,7 +27,7 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.engine.node.effects import Compute, Halt, Log, Persist
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.messages import (
@@ -61,12 +55,14 @@ from p2pledger.primitives.chain.records import (
     Record,
     VoteRecord,
 )
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, asset_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 
 START_MS = 1_700_000_000_000
 SHARE, CASH = asset_id("DE0005140008@CSDC"), asset_id("CNY@BANK")

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.engine.network.effects import Compute, Computed, Disconnect, Received, Send, TimerFired
+from p2pledger.engine.network.effects import Disconnect, Send
+from p2pledger.engine.network.events import Computed, Received, TimerFired
 from p2pledger.engine.network.sync import MAX_SYNC_BLOCKS
 from p2pledger.engine.node import effects as node_effects
+from p2pledger.engine.node.effects import Compute
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import BatchMessage, Submit, Submitted, WantBatches, WantChain, decode_message
 from p2pledger.primitives.chain.parameters import Parameters

@@ -7,7 +7,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.branches import BranchDownloads
-from p2pledger.engine.network.effects import VALIDATOR, Identity
+from p2pledger.engine.network.events import VALIDATOR, Identity
 from p2pledger.engine.network.peer_scores import LIMIT_POINTS, PeerScores
 from p2pledger.engine.network.rate_limits import TokenBucket
 from p2pledger.engine.network.session import PeerSession

@@ -11,20 +11,11 @@ from p2pledger import core
 from p2pledger.engine.ledger.elections import poa
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network import heaviest
-from p2pledger.engine.network.effects import (
-    CLIENT,
-    OBSERVER,
-    VALIDATOR,
-    Effect,
-    Event,
-    Identity,
-    Persist,
-    Received,
-    Send,
-    SessionOpened,
-)
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Event, Identity, Received, SessionOpened
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.peer_scores import LIMIT_POINTS
+from p2pledger.engine.node.effects import Effect, Persist
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Money

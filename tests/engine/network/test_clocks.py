@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger import __version__
-from p2pledger.engine.network.effects import ClockSet, ProbeWanted, Received
+from p2pledger.engine.network.events import ClockSet, ProbeWanted, Received
 from p2pledger.engine.network.freshness import MAX_AGE_MS
 from p2pledger.engine.network.peer_reports import REQUEST_ID
 from p2pledger.primitives.chain.blocks import Block

@@ -8,7 +8,7 @@ from hashlib import sha256
 import pytest
 
 from p2pledger.engine.network import dispersal
-from p2pledger.engine.network.effects import CLIENT, OBSERVER, Identity, SessionOpened
+from p2pledger.engine.network.events import CLIENT, OBSERVER, Identity, SessionOpened
 from p2pledger.primitives.chain.messages import (
     BatchHead,
     BatchMessage,

@@ -5,9 +5,10 @@ from functools import partial
 
 import pytest
 
-from p2pledger.engine.network.effects import Log, Received, Send
-from p2pledger.engine.network.events import SpareCoresSet, TimerFired
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import Received, SpareCoresSet, TimerFired
 from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.node.effects import Log
 from p2pledger.lab.bench.predict.placement import in_regions
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.sim.timed import Costs

@@ -9,7 +9,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.queries import read_replay_row
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.events import OBSERVER, VALIDATOR, Identity
 from p2pledger.engine.node.batch_makers import BatchMakers
 from p2pledger.engine.node.batches import peek_digest
 from p2pledger.primitives.chain.blocks import Block, sign_batch

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.network.effects import CLIENT, Identity, ProbeWanted, SessionOpened
+from p2pledger.engine.network.events import CLIENT, Identity, ProbeWanted, SessionOpened
 from p2pledger.engine.network.freshness import KEEP_ACTIVE_MS, MAX_AGE_MS
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.market.serving.queries import KINDS

@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionOpened
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity, SessionOpened
 from p2pledger.market.features.governance.rows import proposal_of
 from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed
-from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SetPolicy, SignedTransaction
+from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.market.parties import IssueClaim, RoleNumber, TrustIssuer

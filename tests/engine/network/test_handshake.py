@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES
 from p2pledger.engine.network.handshake import (
     Accept,

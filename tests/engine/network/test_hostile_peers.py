@@ -9,9 +9,11 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.network import peer as peer_module
 from p2pledger.engine.network import voting
-from p2pledger.engine.network.effects import Effect, Event, Received, Send, SetTimer
+from p2pledger.engine.network.effects import Send, SetTimer
+from p2pledger.engine.network.events import Event, Received
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node import node as node_module
+from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.node.proposals import Proposals
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (

@@ -5,7 +5,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import CLIENT, SessionClosed
+from p2pledger.engine.network.events import CLIENT, SessionClosed
 from p2pledger.engine.network.handshake import LocalIdentity, Refused
 from p2pledger.engine.network.transport.callers import address_group
 from p2pledger.engine.network.transport.opening import open_session

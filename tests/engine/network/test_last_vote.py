@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.network.effects import SessionOpened
+from p2pledger.engine.network.events import SessionOpened
 from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN, REQUEST_ID
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery

@@ -6,11 +6,19 @@ from contextlib import closing
 
 import pytest
 
-from p2pledger.engine.network.effects import CLIENT, Compute, Identity, Received, SessionClosed, SessionOpened
-from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, InlineBudgetSet
+from p2pledger.engine.network.events import (
+    CLIENT,
+    SHARED_CORE_INLINE_US,
+    Identity,
+    InlineBudgetSet,
+    Received,
+    SessionClosed,
+    SessionOpened,
+)
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.network.transport.sessions import MAX_SESSIONS
-from p2pledger.engine.server.workers import Workers
+from p2pledger.engine.node.effects import Compute
+from p2pledger.engine.server.loop.workers import Workers
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.chain.versions import NEWEST_RULES

@@ -7,7 +7,7 @@ import pytest
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections import pos
 from p2pledger.engine.ledger.elections.stake_total import check_total, stake_total
-from p2pledger.engine.network.effects import RulesRead
+from p2pledger.engine.network.events import RulesRead
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.genesis import Stake
 from p2pledger.primitives.chain.transactions import Unstake

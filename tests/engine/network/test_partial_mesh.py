@@ -7,7 +7,7 @@ import random
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.network.effects import VALIDATOR, Identity, SessionClosed, SessionOpened
+from p2pledger.engine.network.events import VALIDATOR, Identity, SessionClosed, SessionOpened
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.messages import (
     BatchMessage,

@@ -7,19 +7,19 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.proofs import verify
 from p2pledger.engine.ledger.tables import Holding, Table
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import (
     CLIENT,
     OBSERVER,
     VALIDATOR,
-    Compute,
     Computed,
     Identity,
     Received,
-    Send,
     SessionClosed,
     TimerFired,
 )
 from p2pledger.engine.node import mempool
+from p2pledger.engine.node.effects import Compute
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.messages import (
     BatchMessage,

@@ -6,7 +6,8 @@ from threading import Thread
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.network.effects import CLIENT, Compute, Computed, Identity, Received, SessionClosed, SessionOpened
+from p2pledger.engine.network.events import CLIENT, Computed, Identity, Received, SessionClosed, SessionOpened
+from p2pledger.engine.node.effects import Compute
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import encode

@@ -8,8 +8,8 @@ import pytest
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.network.queries import answer, prepare_heavy_answer
 from p2pledger.market.application import MARKET
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.messages import Query
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from tests.market.market_world import founded
 from tests.market.small_market import key
 

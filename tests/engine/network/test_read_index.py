@@ -5,7 +5,7 @@ import random
 import pytest
 
 from p2pledger.engine.network import read_index
-from p2pledger.engine.network.effects import CLIENT, Identity, SessionOpened
+from p2pledger.engine.network.events import CLIENT, Identity, SessionOpened
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, decode_message
 from p2pledger.primitives.chain.parameters import Parameters

@@ -12,7 +12,8 @@ from p2pledger.engine.consensus.pow import search_prefix
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections import pow
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.network.effects import Received, Send
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import Received
 from p2pledger.engine.node.batches import BatchPool, HeldBatch, peek_digest
 from p2pledger.engine.node.effects import Compute
 from p2pledger.engine.node.proposals import Proposals

@@ -8,8 +8,8 @@ from itertools import product
 import pytest
 
 from p2pledger.engine.network import routes
-from p2pledger.engine.network.effects import Send, SessionClosed, TimerFired
-from p2pledger.engine.network.events import SpareCoresSet
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import SessionClosed, SpareCoresSet, TimerFired
 from p2pledger.engine.network.routes import NEAR_ROUND_TRIP_MS, Routing
 from p2pledger.engine.node.voting import MANY_VALIDATORS
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial

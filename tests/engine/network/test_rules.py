@@ -6,13 +6,14 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger import rules_in_force
-from p2pledger.engine.network.effects import RulesRead
+from p2pledger.engine.network.events import RulesRead
 from p2pledger.engine.node.batches import peek_digest
-from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import BatchRecord
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.changing_network import rules_known

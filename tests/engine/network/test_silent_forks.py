@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.elections.pos import stakes_of
-from p2pledger.engine.network.effects import VALIDATOR, Identity, SessionClosed, SessionOpened
+from p2pledger.engine.network.events import VALIDATOR, Identity, SessionClosed, SessionOpened
 from p2pledger.primitives.chain import genesis, transactions
 from tests.engine.network.chain_networks import partition_network, row_of
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain_genesis

@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.network import stream_waits
-from p2pledger.engine.network.effects import Received
+from p2pledger.engine.network.events import Received
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.market.application import MARKET
 from p2pledger.market.reading.readers import Reader

@@ -20,7 +20,10 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.events import (
+    CLIENT,
+    OBSERVER,
+    VALIDATOR,
     DialFailed,
     Identity,
     Received,
@@ -29,18 +32,10 @@ from p2pledger.engine.network.effects import (
     TimedReceived,
 )
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, encode_frame
-from p2pledger.engine.network.handshake import Handshake, Hello, Refuse, decode_handshake
+from p2pledger.engine.network.handshake import Handshake, Hello, LocalIdentity, Refuse, Refused, decode_handshake
 from p2pledger.engine.network.shaping import Link, LinkShape, Uplink
-from p2pledger.engine.network.transport import (
-    CLIENT,
-    OBSERVER,
-    VALIDATOR,
-    CannotConnect,
-    CloseReason,
-    LocalIdentity,
-    Refused,
-    connect,
-)
+from p2pledger.engine.network.transport.opening import CannotConnect, connect
+from p2pledger.engine.network.transport.session import CloseReason
 from p2pledger.engine.network.transport.tls import TlsStream
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from tests.engine.network.transports import GENESIS, LARGE, SMALL, VISITOR, Node, running, visit

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.network.effects import Compute, Disconnect, Persist, Received, Send
-from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, InlineBudgetSet
+from p2pledger.engine.network.effects import Disconnect, Send
+from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, InlineBudgetSet, Received
 from p2pledger.engine.network.routes import Routing
-from p2pledger.engine.node.effects import JobKind
+from p2pledger.engine.node.effects import Compute, JobKind, Persist
 from p2pledger.primitives.chain.messages import (
     CertificateMessage,
     Query,

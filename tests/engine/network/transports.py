@@ -6,16 +6,11 @@ from contextlib import asynccontextmanager
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import Event, Identity
-from p2pledger.engine.network.transport import (
-    CLIENT,
-    VALIDATOR,
-    LocalIdentity,
-    Session,
-    Sessions,
-    connect,
-    open_session,
-)
+from p2pledger.engine.network.events import CLIENT, VALIDATOR, Event, Identity
+from p2pledger.engine.network.handshake import LocalIdentity
+from p2pledger.engine.network.transport.opening import connect, open_session
+from p2pledger.engine.network.transport.session import Session
+from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.primitives.keys import Keypair
 
 GENESIS = bytes(range(32))

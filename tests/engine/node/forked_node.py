@@ -28,7 +28,8 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SetFinality, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, SetFinality, Transaction, Transfer
+from p2pledger.primitives.schema.forms import Operation
 from tests.engine.network.small_network import (
     ACCOUNTS,
     CLIENT_KEY,

@@ -34,7 +34,7 @@ class NodeHarness:
 
     def do(self, effects: Iterable[NodeEffect]) -> None:
         self._apply(effects)
-        self._apply(self.node.settle(self.now_ms))
+        self._apply(self.node.make_progress(self.now_ms))
 
     def _apply(self, effects: Iterable[NodeEffect]) -> None:
         for effect in effects:

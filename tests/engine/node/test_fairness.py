@@ -6,18 +6,17 @@ from itertools import count
 import pytest
 
 from p2pledger.engine.ledger.capacity import block_limits
-from p2pledger.engine.network.effects import CLIENT, Identity
-from p2pledger.engine.network.events import Received, SessionOpened
+from p2pledger.engine.network.events import CLIENT, Identity, Received, SessionOpened
 from p2pledger.engine.node.intake import Intake
 from p2pledger.engine.node.mempool import Mempool
 from p2pledger.engine.node.submissions import SubmissionTracker
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.serving.members import Members
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.messages import Settled, Submit
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Pay, Transaction
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import IssueNativeMoney, SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose

@@ -9,7 +9,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.consensus.engine import Broadcast, Offence, Proposal, ProposalArrived, Send
 from p2pledger.engine.node import flow_control as room_module
-from p2pledger.engine.node.effects import Compute, Halt, Persist, ReportAdmission, Settle, StreamBatch, WantBatches
+from p2pledger.engine.node.effects import Compute, Halt, Persist, ReportAdmission, ReportFinal, StreamBatch, WantBatches
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
@@ -37,7 +37,7 @@ def test_a_transaction_is_admitted_batched_ordered_and_its_outcome_told_once() -
     harness.wait()
     assert [effect.codes for effect in harness.of(ReportAdmission)] == [(0,)]
     [batch] = harness.of(StreamBatch)
-    [told] = harness.of(Settle)
+    [told] = harness.of(ReportFinal)
     assert (told.client, told.ids, told.codes) == (CLIENT, identifier, b"\0\0\0\0")
     assert Block.decode(harness.disk.blocks[harness.disk.finals[told.height]]).digests == (batch.digest,)
     order = [harness.asked.index(effect) for effect in (harness.of(ReportAdmission)[0], batch, told)]
@@ -157,6 +157,6 @@ def test_a_node_resumes_from_its_disk() -> None:
     again.now_ms = first.now_ms
     again.submit(salt=2)
     again.wait()
-    [told] = again.of(Settle)
+    [told] = again.of(ReportFinal)
     assert told.height > height
     assert told.codes != b"\0\0\0\0", "what was defined before the restart is there"

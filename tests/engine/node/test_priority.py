@@ -8,11 +8,11 @@ from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.engine.node.effects import ReportAdmission, ReportFinal, StreamBatch
 from p2pledger.engine.node.priority import FastLane, choose_batches
 from p2pledger.market.application import MARKET
-from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.chain.work import MIN_BLOCK_WORK
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose

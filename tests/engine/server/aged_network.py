@@ -14,14 +14,15 @@ import trio
 
 from p2pledger.client.api.client import Client
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig, load_config, write_config
-from p2pledger.engine.server import serve
 from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.server.serve import serve
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Issue, Operation, SetValidators, approval_message
+from p2pledger.primitives.chain.transactions import Issue, SetValidators, approval_message
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,

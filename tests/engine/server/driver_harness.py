@@ -7,9 +7,10 @@ from contextlib import asynccontextmanager
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from p2pledger.engine.network.effects import Computed, Effect, Event, Log, Received, Started, TimerFired
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.driver import Driver, SteppablePeer
+from p2pledger.engine.network.events import Computed, Event, Received, Started, TimerFired
+from p2pledger.engine.node.effects import Effect, Log
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.loop.driver import Driver, SteppablePeer
 from p2pledger.primitives.chain.records import FinalRecord, Record, VoteRecord
 from tests.polling import await_until
 

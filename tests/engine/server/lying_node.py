@@ -4,8 +4,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from p2pledger.engine.network.effects import Effect, Event, Received, Send
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import Event, Received
 from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.server.running import MakePeer
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, decode_message
 

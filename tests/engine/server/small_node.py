@@ -11,16 +11,18 @@ from typing import Any
 import trio
 
 from p2pledger.client.api.client import Client
-from p2pledger.engine.server import ServerConfig, load_keypair, serve, write_node_directory
-from p2pledger.engine.server.serve import RunningServer
-from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.engine.directory.config import ServerConfig, load_keypair, write_node_directory
+from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.server.serve import serve
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 
 BANK_KEY = Keypair.from_seed(b"bank".ljust(32))
 BANK = genesis_account_id("bank")

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 import p2pledger
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.hosting.children import module_command
 
 
 @pytest.mark.slow
@@ -21,6 +21,6 @@ def test_every_child_process_is_started_with_a_safe_import_path():
     direct = [path for path in package.rglob("*.py") if re.search(r'sys\.executable, (?!"-[IP]")', path.read_text())]
     # The runner's released default is replaced when it is used.
     assert {path.relative_to(package).as_posix() for path in direct} == {
-        "engine/server/children.py",
+        "engine/server/hosting/children.py",
         "lab/bench/runner.py",
     }

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.network.effects import Received
+from p2pledger.engine.network.events import Received
 from p2pledger.engine.node.retention import Retention
-from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.store.retention import RetainingArchive
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block

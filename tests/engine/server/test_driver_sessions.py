@@ -8,27 +8,25 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.effects import Disconnect, Send, SetTimer
+from p2pledger.engine.network.events import (
     CLIENT,
-    Compute,
+    VALIDATOR,
     Computed,
-    Disconnect,
     Identity,
-    Persist,
     Received,
-    Send,
     SessionClosed,
     SessionOpened,
-    SetTimer,
     TimedReceived,
     TimerFired,
 )
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.queries import is_pre_trade_check
-from p2pledger.engine.network.transport import VALIDATOR, LocalIdentity, Sessions
 from p2pledger.engine.network.transport.poller import Poller
-from p2pledger.engine.node.effects import JobKind
-from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.driver import Driver
+from p2pledger.engine.network.transport.sessions import Sessions
+from p2pledger.engine.node.effects import Compute, JobKind, Persist
+from p2pledger.engine.server.loop.clock import Clock
+from p2pledger.engine.server.loop.driver import Driver
 from p2pledger.primitives.chain.messages import Query, Submit
 from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord
 from tests.engine.network.transports import GENESIS, LARGE, visit
@@ -39,7 +37,7 @@ from tests.polling import await_until
 @pytest.fixture(autouse=True)
 def frozen_time(mock_clock, monkeypatch):
     """No turn is long, however crowded the machine."""
-    monkeypatch.setattr("p2pledger.engine.server.driver.perf_counter", lambda: 0.0)
+    monkeypatch.setattr("p2pledger.engine.server.loop.driver.perf_counter", lambda: 0.0)
 
 
 class Voter(ScriptedPeer):
@@ -243,7 +241,7 @@ async def test_a_check_does_not_overtake_the_opening_of_its_session():
 
 async def test_a_check_that_arrives_during_an_iteration_is_answered_between_steps(monkeypatch):
     def take_a_millisecond():
-        monkeypatch.setattr("p2pledger.engine.server.driver.perf_counter", lambda: 0.001)
+        monkeypatch.setattr("p2pledger.engine.server.loop.driver.perf_counter", lambda: 0.001)
         client.send(CHECK)
         client.write_nowait()
 

@@ -5,11 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-import trio
 import trio.lowlevel
 
 from p2pledger.client.api.client import Client
-from p2pledger.engine.server.serve import RunningServer
+from p2pledger.engine.server.running import RunningServer
 from p2pledger.primitives.chain.genesis import Genesis, Stake
 from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.chain.parameters import Parameters

@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from p2pledger.engine.server.thread import JobThread
+from p2pledger.engine.server.loop.thread import JobThread
 
 
 async def test_jobs_are_done_in_one_other_thread() -> None:

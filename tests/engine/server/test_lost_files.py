@@ -7,7 +7,8 @@ from contextlib import closing
 import pytest
 import trio
 
-from p2pledger.engine.server import node_server, serve
+from p2pledger.engine.server import node_server
+from p2pledger.engine.server.serve import serve
 from p2pledger.engine.storage.errors import StorageFailed
 from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, started
 from tests.engine.server.small_node import TIMEOUT_S, make_directory, open_books

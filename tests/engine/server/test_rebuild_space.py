@@ -12,7 +12,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.directory.config import write_config
 from p2pledger.engine.server.state_store import StateStore
-from p2pledger.engine.server.store_copies import readable_store_directory
+from p2pledger.engine.server.store.store_copies import readable_store_directory
 from p2pledger.engine.storage.errors import SnapshotFailed, StorageFailed
 from p2pledger.engine.storage.scratch import SCRATCH_PREFIX, remove_abandoned_scratch, scratch_directory
 from p2pledger.engine.storage.store import Store

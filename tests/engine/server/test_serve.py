@@ -11,16 +11,17 @@ import pytest
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.directory.config import ServerConfig, load_keypair
 from p2pledger.engine.directory.restore_detection import has_later_vote
-from p2pledger.engine.network.effects import Effect, Event, Halt, Identity, Started
+from p2pledger.engine.network.events import Event, Identity, Started
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Archive, Recovery
-from p2pledger.engine.server import ServerConfig, serve
-from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.node.effects import Effect, Halt
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.server.observability.journal import Journal
+from p2pledger.engine.server.running import PeerInterface, RunningServer
 from p2pledger.engine.server.safety_stop import clear_stop
-from p2pledger.engine.server.serve import PeerInterface, RunningServer
+from p2pledger.engine.server.serve import serve
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader

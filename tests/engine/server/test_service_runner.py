@@ -14,10 +14,16 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from p2pledger.engine.rpc.staleness import accept_stale
-from p2pledger.engine.server import serve
-from p2pledger.engine.server.monitoring import Probe, blocked_status, find_ledger_faults, label_set, serving_status
-from p2pledger.engine.server.runner import Runner
+from p2pledger.engine.server.hosting.runner import Runner
+from p2pledger.engine.server.observability.monitoring import (
+    Probe,
+    blocked_status,
+    find_ledger_faults,
+    label_set,
+    serving_status,
+)
 from p2pledger.engine.server.safety_stop import record_stop
+from p2pledger.engine.server.serve import serve
 from p2pledger.engine.signers import passphrases
 from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 from p2pledger.primitives.responses.freshness import Staleness

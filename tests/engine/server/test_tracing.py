@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.directory.config import NETWORK_FILE, load_config, load_network
-from p2pledger.engine.network.effects import Event, Stage, TimedReceived, TraceMark
+from p2pledger.engine.directory.config import NETWORK_FILE, load_config, load_network, write_config
+from p2pledger.engine.network.events import Event, TimedReceived
 from p2pledger.engine.network.tracing import Timelines
-from p2pledger.engine.server import write_config
+from p2pledger.engine.node.effects import Stage, TraceMark
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us, read_trace
 from p2pledger.primitives.errors import BadConfiguration
 from tests.engine.server.aged_network import caught_up

@@ -12,10 +12,10 @@ import trio
 
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import CLIENT, VALIDATOR
+from p2pledger.engine.network.events import CLIENT, VALIDATOR
 from p2pledger.engine.network.handshake import LocalIdentity
-from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.opening import connect, open_session
+from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.chain.transactions import Pay, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, SignerFailed

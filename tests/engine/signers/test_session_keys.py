@@ -10,10 +10,10 @@ import pytest
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR
 from p2pledger.engine.network.handshake import Handshake
-from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.opening import CannotConnect, connect, open_session
+from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.engine.signers import session_keys
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.keys import Delegation, Keypair

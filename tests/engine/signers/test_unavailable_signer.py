@@ -15,7 +15,7 @@ from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server import signer_watch
-from p2pledger.engine.server.latencies import TimedKeypair
+from p2pledger.engine.server.observability.latencies import TimedKeypair
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction

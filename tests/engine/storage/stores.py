@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.engine.server.archive import StoreArchive, load_recovery
+from p2pledger.engine.server.store.archive import StoreArchive, load_recovery
 from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord, Record
 from tests.engine.storage.power_cut import Arrived, Disk, traced
 from tests.engine.storage.workload import Chain, make_batch, open_store

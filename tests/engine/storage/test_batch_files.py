@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.engine.server.disk_usage import bytes_on_disk
-from p2pledger.engine.server.store_copies import copy_chain, readable_store_directory
+from p2pledger.engine.server.store.store_copies import copy_chain, readable_store_directory
 from p2pledger.engine.storage import batch_files, writer
 from p2pledger.engine.storage.batch_files import HEADER_BYTES, Location, list_batch_files, scan_batch_file
 from p2pledger.engine.storage.copies import verify_block_log

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from p2pledger.engine.server.archive import load_recovery
+from p2pledger.engine.server.store.archive import load_recovery
 from p2pledger.primitives.chain.records import SEAL_KIND
 from tests.engine.storage.workload import Chain, open_store, vote
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.server.archive import StoreArchive
+from p2pledger.engine.server.store.archive import StoreArchive
 from p2pledger.engine.storage import log_recovery, record_log
 from p2pledger.engine.storage.copies import copy_database, verify_block_log
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed

@@ -11,19 +11,13 @@ import pytest
 
 from p2pledger.client.access.development import block_ms
 from p2pledger.engine.network.topology import Topology
-from p2pledger.lab.bench.capacity import (
-    DEFAULT_SIZES,
-    FOUR_REGIONS,
-    Saturated,
-    Settings,
-    interval_parameters,
-    judge,
-    luck_of,
-)
 from p2pledger.lab.bench.capacity.budget import Budget
-from p2pledger.lab.bench.capacity.lottery_search import search_by_luck
+from p2pledger.lab.bench.capacity.lottery_search import luck_of, search_by_luck
 from p2pledger.lab.bench.capacity.probes import Load, load_after
 from p2pledger.lab.bench.capacity.rotation_search import search_by_turn
+from p2pledger.lab.bench.capacity.saturation import Saturated
+from p2pledger.lab.bench.capacity.settings import DEFAULT_SIZES, FOUR_REGIONS, Settings, interval_parameters
+from p2pledger.lab.bench.capacity.verdict import judge
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.propagation import BlockTimes, stale_share
 from p2pledger.lab.bench.settlement_run import Plan

@@ -19,11 +19,11 @@ from statistics import fmean
 import msgpack
 import pytest
 
-from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.engine.node.effects import Stage
 from p2pledger.lab.bench.propagation import block_times, stale_share
 from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Scenario
+from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK
 from tests.sizes import sized
 
 INTERVAL_MS = 1_000

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.lab.bench.capacity import FOUR_REGIONS
+from p2pledger.lab.bench.capacity.settings import FOUR_REGIONS
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.machine import Machine
 from p2pledger.lab.bench.tune.samples import rows_of

@@ -5,11 +5,13 @@ from typing import Any, cast
 
 import pytest
 
-from p2pledger.client.api.client import Client, RowsAnswer
+from p2pledger.client.api.client import Client
 from p2pledger.engine.ledger.tables import Asset, Flow, Holding, Lock, Table
 from p2pledger.lab.demo.recount import recount
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.responses.queries import RowsAnswer
 
 HERE, THERE = asset_id("CND100000017@CCDC"), asset_id("CND100000017@CSDC")
 ALICE, BOB = b"a" * 32, b"b" * 32

@@ -21,7 +21,7 @@ from p2pledger.lab.demo.scenario import (
     read_scenario,
 )
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.calendars import NO_OFFSET
+from p2pledger.primitives.text.dates import NO_OFFSET
 from p2pledger.primitives.text.typed_times import read_utc_offset
 from tests.cluster.nodes import sized_nodes
 

@@ -3,10 +3,12 @@
 from types import SimpleNamespace
 from typing import cast
 
-from p2pledger.client.api.client import Client, Outcome, ProgressStatus, ProgressStream, ProgressUpdate, Settlements
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import Outcome, ProgressUpdate
+from p2pledger.client.api.sending.submissions import ProgressStream, Settlements
 from p2pledger.lab.load.generator import Outcome as Final
 from p2pledger.lab.load.session import ClientSession
-from p2pledger.primitives.chain.messages import Settled
+from p2pledger.primitives.chain.messages import ProgressStatus, Settled
 
 NOBODY = cast("Client", SimpleNamespace(check_loop=lambda: None))
 FIRST, SECOND = Outcome(b"1" * 32, 5, 1_000, 0, 0), Outcome(b"2" * 32, 5, 1_000, 8, 1)

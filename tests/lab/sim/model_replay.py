@@ -37,7 +37,8 @@ from p2pledger.engine.consensus.engine import (
     WantBlock,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.lab.sim.model import Model, Step, block_name
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record, VoteRecord

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from p2pledger import core
-from p2pledger.engine.network.effects import Effect, Event, Identity, Received
+from p2pledger.engine.network.events import Event, Identity, Received
 from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.effects import Effect
 from p2pledger.lab.sim.links import Delay, Weather
+from p2pledger.lab.sim.machine import Machine
 from p2pledger.lab.sim.market import Market
 from p2pledger.lab.sim.random_streams import stream
-from p2pledger.lab.sim.world import Machine, World
+from p2pledger.lab.sim.world import World
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.primitives.keys import Keypair
 

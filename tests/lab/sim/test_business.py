@@ -18,6 +18,7 @@ from p2pledger.lab.sim.evidence import Evidence
 from p2pledger.lab.sim.run import Run, run_scenario
 from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.exchange.rows import FinishedOrder
 from p2pledger.market.features.obligations import collection
@@ -101,7 +102,7 @@ def _is_filled_order(row):
 @pytest.mark.quick_cases(f"{NEWEST_RULES + 1}-exception: node-0")
 @pytest.mark.parametrize(("since", "finding"), [(5, "fault_contained"), (NEWEST_RULES + 1, "exception: node-0")])
 def test_an_error_in_a_task_is_a_violation_even_if_it_is_contained(monkeypatch, since, finding):
-    monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.CONTRACT: lambda *_: 1 // 0})
+    monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.CONTRACT: lambda *_: 1 // 0})
     monkeypatch.setattr(Gate.FAULTS_ARE_CONTAINED, "since", since)
     assert finding in findings(alone(6))
 

@@ -13,18 +13,20 @@ from itertools import pairwise
 
 import pytest
 
+from p2pledger.engine.ledger.attestations import PERIOD_MS
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.network.effects import Compute, Effect, Event
+from p2pledger.engine.network.events import Event
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node import attester, intake, proposals
+from p2pledger.engine.node.effects import Compute, Effect
 from p2pledger.engine.node.node import Node
 from p2pledger.lab.sim.checkers.agreement import check_agreement
 from p2pledger.lab.sim.checkers.finality import check_finality
 from p2pledger.lab.sim.clients import Client
 from p2pledger.lab.sim.links import Weather
+from p2pledger.lab.sim.machine import Machine
 from p2pledger.lab.sim.market import CASH, Market, Order
-from p2pledger.lab.sim.world import Machine, World
-from p2pledger.market.features.validators.elastic import PERIOD_MS
+from p2pledger.lab.sim.world import World
 from p2pledger.market.overview.views import view
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.backoff import Backoff
@@ -37,7 +39,7 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.market.trading import CancelTradingOrder
 from p2pledger.primitives.names import account_of_key, genesis_account_id
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.schema.forms import Operation
 
 pytestmark = pytest.mark.slow

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.engine.network.effects import ClockSet
+from p2pledger.engine.network.events import ClockSet
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server import state_store
-from p2pledger.engine.server.repair import Repairer
-from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.integrity.repair import Repairer
+from p2pledger.engine.server.store.retention import RetainingArchive
 from p2pledger.engine.storage import log_recovery, pruning, snapshots
 from p2pledger.lab.sim.run import run_scenario
 from p2pledger.lab.sim.scenario import Fault, Scenario

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.engine.server import snapshots
+from p2pledger.engine.server.store import snapshots
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.schedule import Schedule
 

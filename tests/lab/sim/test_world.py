@@ -4,22 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.engine.network.effects import (
-    Compute,
-    Computed,
-    Disconnect,
-    Effect,
-    Event,
-    Halt,
-    Persist,
-    Received,
-    Send,
-    SessionClosed,
-    SessionOpened,
-    SetTimer,
-    Started,
-    TimerFired,
-)
+from p2pledger.engine.network.effects import Disconnect, Send, SetTimer
+from p2pledger.engine.network.events import Computed, Event, Received, SessionClosed, SessionOpened, Started, TimerFired
+from p2pledger.engine.node.effects import Compute, Effect, Halt, Persist
 from p2pledger.lab.sim.evidence import QueuePeak
 from p2pledger.lab.sim.links import Cut
 from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord, VoteRecord

@@ -19,12 +19,13 @@ from p2pledger.market.conditions.holders import (
     withdraw,
 )
 from p2pledger.market.features.instruments import holder_rules
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
@@ -35,6 +36,7 @@ from p2pledger.primitives.market.instruments import (
 )
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import BOND, World, account, founded
 from tests.market.trading import TODAY, at, instruct, leg, lock
 

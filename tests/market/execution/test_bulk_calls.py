@@ -13,20 +13,22 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.execution import transition
-from p2pledger.market.features.programs.rows import File, ProgramRow, Slot, file_key
+from p2pledger.market.features.programs.rows import File, Slot, file_key
 from p2pledger.market.features.programs.rules import CallProgramRule
 from p2pledger.market.gas import MIN_BLOCK_GAS, GasBudget
 from p2pledger.market.history.report import movements
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, set_account_flag, set_asset_flag
 from p2pledger.primitives.chain.blocks import sign_batch
+from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from p2pledger.primitives.market.programs import MAX_GAS, Allowance, CallProgram
+from p2pledger.primitives.market.programs import Allowance, CallProgram
 from p2pledger.primitives.policies import Policy
 from tests.core.allocation_faults import fail_each_allocation, until_it_succeeds
 from tests.market.authority import by_authority

@@ -7,12 +7,14 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.debts import Collection, collection_id
-from p2pledger.market.conditions.orders import Attachment, OrderOver, over_key
+from p2pledger.market.conditions.order_effects import Attachment, OrderOver
+from p2pledger.market.conditions.orders import over_key
 from p2pledger.market.features.netting.cycles import Phase
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier

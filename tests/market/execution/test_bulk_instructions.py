@@ -17,12 +17,13 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, wee
 from p2pledger.market.conditions.holders import sum_of
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Matched, Settlement, expiry_ms
 from p2pledger.market.holdings.movement import MovedInBulk, Movement
-from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, Leg, Origin, SetHold, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import (
     BOND,
     CASH,

@@ -7,6 +7,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.holdings.bulk_tasks import in_runs
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -93,7 +94,7 @@ def test_a_run_does_not_hide_that_its_task_has_read_a_converting_asset(monkeypat
         books.put_asset(CASH, replace(books.asset(CASH), name="changed"))
         return in_runs(books, 1, lambda branch, most: 1, lambda most: 1)
 
-    monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.RESUME_ACTIONS: reading})
+    monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.RESUME_ACTIONS: reading})
     with world.version.branch() as branch:
         books = Books(branch)
         schedule(books, 0, DueKind.RESUME_ACTIONS, bytes(32))

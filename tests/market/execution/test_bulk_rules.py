@@ -14,7 +14,7 @@ from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import Account, Holding, Native, ParameterRow, Table, holding_key
 from p2pledger.market.conditions.holders import holder_count, sum_of
 from p2pledger.market.features.offers.rules import OfferRow
-from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Release, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import (
     Accredit,
@@ -38,6 +38,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import BOND, CASH, ROLES, SHARE, World, account, founded, in_bulk, key
 from tests.market.small_market import altered
 from tests.market.trading import offer

@@ -21,16 +21,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.holdings.queries import account_of, asset_row, holding_of
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.transactions import (
-    Define,
-    Issue,
-    Open,
-    Operation,
-    Redeem,
-    Release,
-    SetPolicy,
-    Transfer,
-)
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Redeem, Release, SetPolicy, Transfer
 from p2pledger.primitives.chain.transactions import (
     Lock as LockOperation,
 )
@@ -38,6 +29,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import AssetKind, asset_id, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason, reason_message
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.small_market import (
     BOND,
     BOND_ACROSS,

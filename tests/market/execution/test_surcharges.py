@@ -8,11 +8,11 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import _reference, core
+from p2pledger.engine.ledger.attestations import current_period
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.execution import surcharges
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python, simulate
 from p2pledger.market.features.exchange.rows import open_order
-from p2pledger.market.features.validators.elastic import current_period
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.work import COSTS, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.market.channels import AppendEntry, OpenChannel

@@ -21,12 +21,12 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig, write_node_directory
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.server import ServerConfig, feed_files, index_feed, write_node_directory
-from p2pledger.engine.server.feed_files import FEED_FOLDER, FeedReader
-from p2pledger.engine.server.index_feed import IndexFeed
+from p2pledger.engine.server.feed import feed_files, index_feed
+from p2pledger.engine.server.feed.feed_files import FEED_FOLDER, FeedReader
+from p2pledger.engine.server.feed.index_feed import IndexFeed
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.server import feed_files, index_feed
-from p2pledger.engine.server.feed_files import FeedReader, FeedWriter
+from p2pledger.engine.server.feed import feed_files, index_feed
+from p2pledger.engine.server.feed.feed_files import FeedReader, FeedWriter
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.application import MARKET

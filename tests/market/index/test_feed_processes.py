@@ -11,9 +11,11 @@ from datetime import timedelta
 import pytest
 import trio
 
-from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost
-from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.index import connect_index
 from p2pledger.engine import system
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.lab.bench.index_lag import patient_index

@@ -6,10 +6,11 @@ from contextlib import closing
 
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.market.index.past import Past
-from p2pledger.market.index.store import INDEX_FILE, Index
+from p2pledger.market.index.reader import INDEX_FILE
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.responses.identifiers import Identifiers
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.features.offerings.raising import ISSUER, campaign, offering
 from tests.market.index.contents import rewrite_as_legacy
 from tests.market.market_world import SHARE

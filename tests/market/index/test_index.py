@@ -12,11 +12,13 @@ from typing import Any
 import pytest
 import trio
 
-from p2pledger.client.api.client import CannotConnect, ConnectionLost, RequestFailed
-from p2pledger.client.api.index import connect_index
-from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.client.api.reading.index import connect_index
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed
 from p2pledger.engine.server import state_store
 from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
@@ -25,8 +27,8 @@ from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.responses.history import Position
+from p2pledger.primitives.responses.packing import pack
 from p2pledger.primitives.responses.queries import Reply
-from p2pledger.primitives.responses.views import pack
 from tests.engine.server.small_node import (
     BANK,
     CASH,
@@ -79,7 +81,7 @@ async def test_a_waiting_reader_gets_a_block_without_the_timers_of_the_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("p2pledger.engine.storage.writer._TRANSFER_INTERVAL_S", 3_600)
-    monkeypatch.setattr("p2pledger.engine.server.driver._LAZY_COMMIT_S", 3_600)
+    monkeypatch.setattr("p2pledger.engine.server.loop.driver._LAZY_COMMIT_S", 3_600)
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
     async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:

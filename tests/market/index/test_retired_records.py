@@ -11,13 +11,13 @@ import pytest
 
 from p2pledger import check_record
 from p2pledger.client.access.consortium import Consortium, MemberPlan
-from p2pledger.client.api import retired
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.index import Earlier
-from p2pledger.client.api.retired import past_identifiers
+from p2pledger.client.api.reading import retired
+from p2pledger.client.api.reading.index import Earlier
+from p2pledger.client.api.reading.retired import past_identifiers
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.directory.config import load_config, load_keypair, write_config
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.record_proofs import record_proof

@@ -1,7 +1,7 @@
 """Ways to delay a market's scheduled work, and the corporate actions that tests put around a delay."""
 
 from p2pledger.market import agenda
-from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.catalogue import HANDLERS, check_invariants
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
@@ -41,14 +41,14 @@ class Faults:
     """Makes a reorganisation's task fault at a step, until ``repair``."""
 
     def __init__(self, monkeypatch, world):
-        self.world, self.steps, handler = world, {}, agenda.HANDLERS[DueKind.REORGANISE]
+        self.world, self.steps, handler = world, {}, HANDLERS[DueKind.REORGANISE]
 
         def faulty(books, place, reference):
             if require_reorganisation(books, reference).step is self.steps.get(reference):
                 raise KeyError("an injected fault")
             return handler(books, place, reference)
 
-        monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.REORGANISE: faulty})
+        monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.REORGANISE: faulty})
         world.may_fault = True
 
     def park(self, terms, step):

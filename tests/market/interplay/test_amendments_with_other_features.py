@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from p2pledger.client.api.amendments import fetch_terms
+from p2pledger.client.api.preparing.amendments import fetch_terms
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.cross_ledger import LedgerLink, LinkStatus
 from p2pledger.primitives.codec import U64_MAX

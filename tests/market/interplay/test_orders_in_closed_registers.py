@@ -5,6 +5,7 @@ from copy import copy
 import pytest
 
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.late_seizures import LateSeizures
@@ -406,7 +407,7 @@ def test_record_dates_do_not_outwait_a_seizure_whose_task_has_faulted(monkeypatc
     world, faults, order = with_deferred_seizure(monkeypatch, "split", lambda _: seizing(400, expires_ms=expires_ms))
     before = cash(world, "alice", "dave")
     with monkeypatch.context() as patch:
-        patch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.SPREAD_FREEZE: lambda *_: {}["a fault"]})
+        patch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.SPREAD_FREEZE: lambda *_: {}["a fault"]})
         faults.repair()
     [task] = [key[1:42] for key, _ in world.books.rows(Parked)]
     if is_cancelled:

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.catalogue import check_invariants
-from p2pledger.market.features.netting.novation import NOVATED
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.primitives.chain.transactions import Issue
@@ -13,6 +12,7 @@ from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.responses.matching import NOVATED
 from tests.market.authority import by_authority, release
 from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise
 from tests.market.features.netting import house

@@ -12,7 +12,7 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Open
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, asset_id, opened_account_id
-from p2pledger.primitives.notation.operations import parse_operation
+from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from tests.market.authority import by_authority

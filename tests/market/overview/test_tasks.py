@@ -21,10 +21,11 @@ from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.offerings import Subscribe
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.notation.operations import parse_operation
+from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.frozen import FrozenUnits
-from p2pledger.primitives.responses.views import Investor, Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Investor, Tasks
 from tests.core import form_values
 from tests.market.authority import by_authority, release
 from tests.market.closing import close

@@ -4,7 +4,8 @@ import random
 
 import pytest
 
-from p2pledger.market.overview.views import VIEWS, NoView, view
+from p2pledger.market.overview.views import VIEWS, view
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Lock, Transfer
 from p2pledger.primitives.codec import U64_MAX, Value, encode
@@ -26,10 +27,11 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.directory import Directory, Signers
+from p2pledger.primitives.responses.packing import pack, unpack
 from p2pledger.primitives.responses.views import (
     Beneficiaries,
     Decision,
-    Directory,
     Forecast,
     InstructionList,
     InstructionStatement,
@@ -38,11 +40,8 @@ from p2pledger.primitives.responses.views import (
     OrderList,
     PositionLine,
     Positions,
-    Signers,
     Tasks,
     VenueReport,
-    pack,
-    unpack,
 )
 from tests.core import form_values
 from tests.market.authority import by_authority, release

@@ -6,7 +6,7 @@ from p2pledger.market.overview.views import view
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.responses.views import pack, unpack
+from p2pledger.primitives.responses.packing import pack, unpack
 from tests.market.market_world import World
 from tests.market.small_market import key
 

@@ -3,13 +3,14 @@
 import pytest
 import trio
 
-from p2pledger.client.api.amendments import fetch_terms
+from p2pledger.client.api.preparing.amendments import fetch_terms
 from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow, Party, Table
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.claims import topic_key
 from p2pledger.market.overview.amendments import PRESENT_TERMS
-from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.schema.amendments import key_of

@@ -6,20 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.overview import views
-from p2pledger.market.reading.readers import (
-    ENTITLED,
-    QUERIES,
-    READERS,
-    TABLES,
-    NotEntitled,
-    Reader,
-    Tells,
-    is_closed,
-)
+from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading.readers import ENTITLED, QUERIES, READERS, TABLES, Reader, Tells, is_closed
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.transactions import Issue, Transfer
@@ -36,8 +29,9 @@ from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfer
 from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.keys import AccountKeys
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.trading import VenueStanding
-from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
+from p2pledger.primitives.responses.views import InstructionList, Shortages
 from tests.market.authority import by_authority
 from tests.market.closing import close, reopen
 from tests.market.features.approvals.requests import requesting
@@ -320,7 +314,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     told = {}
     for name, asked in arguments.items():
         for who in ("carol", "alice"):
-            with suppress(views.NoView):
+            with suppress(NoView):
                 told[name, who] = views.view(closed.version, block, key(who).public_key, name, asked)
     for name in arguments:
         answer = told.get((name, "carol"), b"")
@@ -355,7 +349,7 @@ def test_only_the_holder_of_a_key_finds_it_in_the_accounts_of_strangers(closed: 
     assert listed() == {carol}
     assert listed(key("alice").sign(KEY_CHECK_TAG + carol)) >= {carol, ALICE}
     for wrong in (key("carol").sign(KEY_CHECK_TAG + carol), key("alice").sign(KEY_CHECK_TAG + ALICE)):
-        with pytest.raises(views.NoView, match="is wrong"):
+        with pytest.raises(NoView, match="is wrong"):
             listed(wrong)
 
 

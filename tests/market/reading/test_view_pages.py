@@ -14,15 +14,16 @@ from p2pledger.market.features.drafts import views as draft_views
 from p2pledger.market.features.exchange import views as exchange_views
 from p2pledger.market.features.netting import views as netting_views
 from p2pledger.market.features.repo import views as repo_views
-from p2pledger.market.overview.views import ARGUMENTS, VIEWS, NoView, view
+from p2pledger.market.overview.views import ARGUMENTS, VIEWS, view
 from p2pledger.market.reading import budget
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.instructions import Instruct, Origin
 from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.pages import merge_pages
-from p2pledger.primitives.responses.views import unpack
 from tests.market.features.drafts.drafts import posting
 from tests.market.features.netting.house import house
 from tests.market.market_world import BOND

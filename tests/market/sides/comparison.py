@@ -3,7 +3,7 @@
 Where the model allows several states, the run goes on with the one that the product has chosen.
 """
 
-from p2pledger.client.api.references import resolve_instruction
+from p2pledger.client.api.preparing.references import resolve_instruction
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.notation.values import Names
 from tests.market.sides import model

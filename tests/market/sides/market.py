@@ -8,8 +8,9 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, L
 from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.services.iso20022.schemas import INSTRUCTION, write
+from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.settings import Settings
+from p2pledger.services.iso20022.versions import INSTRUCTION
 from tests.market.sides.books import AUTHORISING, MARKET_TOLERANCE, UNFUNDED
 from tests.market.sides.model import OTC, VENUE, Terms, firm_of
 

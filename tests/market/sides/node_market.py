@@ -12,7 +12,7 @@ from p2pledger import connect
 from p2pledger.cli.app import app
 from p2pledger.cli.usage import narrowed
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.client.api.client import RequestFailed
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS

@@ -8,10 +8,11 @@ from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 
 from p2pledger import core
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.queries import answer_or_refuse
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.serving.queries import prepare
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer, Query

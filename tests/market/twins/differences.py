@@ -18,7 +18,7 @@ from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.responses.ballots import Ballots
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.market_world import account
 from tests.market.small_market import key
 from tests.market.twins.business import (

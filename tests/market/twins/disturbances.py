@@ -6,6 +6,7 @@ from typing import ClassVar
 from unittest.mock import patch
 
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.holdings.due import Parked as ParkedRow
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.faults import RetryTask
@@ -196,6 +197,6 @@ class Parked(Disturbance):
 
             return run
 
-        with patch.object(agenda, "HANDLERS", {kind: faulty(each) for kind, each in agenda.HANDLERS.items()}):
+        with patch.object(agenda, "HANDLERS", {kind: faulty(each) for kind, each in HANDLERS.items()}):
             yield
         world.may_fault = False

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.features.cap_table import grants
 from p2pledger.market.features.corporate_actions import record_dates, register_closure
 from p2pledger.market.holdings.due import DueKind
@@ -224,7 +225,7 @@ def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeyp
     odd = Reorganisation(when(0, 8), "successor", 2, "split", (("successor", "3/7", 1),))
     scenario = Scenario(OUTAGE, (SALE, BALLOT, repo, odd, *NEEDS[Legitimate.UNCONCLUDED]))
     assert play(scenario, NEWEST_RULES).findings == []
-    monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.PAY_CLAIMS: lambda *_: 1})
+    monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.PAY_CLAIMS: lambda *_: 1})
     findings = play(scenario, NEWEST_RULES).findings
     assert [each for each in findings if "invariant" not in each] == ["alice: +1,000,000 cash", "bob: -1,000,000 cash"]
 

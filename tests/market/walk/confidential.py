@@ -9,10 +9,10 @@ from dataclasses import replace
 from p2pledger.core import GROUP_ORDER
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
 from p2pledger.market.conditions.pools import Income, Pool, PoolStatus, keeper_of, pool_of
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import confidential as pools
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.confidential import LegOperation, net_units, pool_account, pooled_asset
 from p2pledger.primitives.market.instruments import SetHolderRules
 from tests.market.features.confidential import notes

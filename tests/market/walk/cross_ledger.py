@@ -22,11 +22,11 @@ from p2pledger.market.conditions.cross_ledger import (
 )
 from p2pledger.market.features.cross_ledger.packing import pack_votes
 from p2pledger.market.features.governance.ledger_links import link_ledger
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market import cross_ledger as operations
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.cross_ledger import CrossLeg, CrossTerms, LedgerPart, TradeVote
 from p2pledger.primitives.market.governance import Propose
 from tests.market.features.cross_ledger.ledgers import certified, seat

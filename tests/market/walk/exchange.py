@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.exchange.rows import BookRow, OpenOrder, TradingOrder
 from p2pledger.market.features.settlement.credit.commitments import Position
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.trading import (

@@ -18,21 +18,22 @@ from typing import TYPE_CHECKING
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import ActionRow, OpenAction, payment_for
-from p2pledger.market.conditions.markets import MarketRow, Member, market_of
+from p2pledger.market.conditions.markets import MarketRow, Member, default_id, market_of
 from p2pledger.market.conditions.published import PublishedValue, published_key
 from p2pledger.market.features.netting.cover import Debt
 from p2pledger.market.features.netting.cycles import Entry, Net, cycle_id
 from p2pledger.market.features.netting.debts import open_claim, open_gain
-from p2pledger.market.features.netting.defaults import DefaultRow, default_id
+from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import has_sides
 from p2pledger.market.features.netting.novation import side_id
-from p2pledger.market.features.settlement.rows import NOVATED, InstructionRow, LegRow, Settlement, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.primitives.market import netting
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account
 from tests.market.trading import calendar

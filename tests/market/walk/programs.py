@@ -2,10 +2,11 @@
 
 from hashlib import sha256
 
-from p2pledger.market.features.programs.rows import ProgramRow, Slot, Waiting, WakeUp
-from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.conditions.programs import ProgramRow
+from p2pledger.market.features.programs.rows import Slot, Waiting, WakeUp
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.programs import (
     Allowance,
     CallProgram,

@@ -10,10 +10,10 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     paid_assets,
     require_reorganisation,
 )
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind

@@ -11,10 +11,11 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.published import PublishedValue, published_key
 from p2pledger.market.conditions.reorganisations import Converting
 from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market import repos
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.repos import RepoKind, agreement_id
 from p2pledger.primitives.names import asset_text

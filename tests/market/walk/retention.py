@@ -17,6 +17,7 @@ from p2pledger.market.conditions.markets import MarketRow, market_key_of
 from p2pledger.market.conditions.needed import needed
 from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.conditions.published import PublishedValue
 from p2pledger.market.conditions.retired import RetiredIds, horizon_day
 from p2pledger.market.features.ballots.rows import VoteRow
@@ -33,7 +34,6 @@ from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.offerings.rows import OfferingRow
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.payments.rules import Payment, PaymentStatus
-from p2pledger.market.features.programs.rows import ProgramRow
 from p2pledger.market.features.repo.rows import DebtRow, RepoRow
 from p2pledger.market.features.restrictions.rows import SaleRow
 from p2pledger.market.features.retention.rows import Bookmark, Sighting, Sweep, sighting_key
@@ -46,6 +46,7 @@ from p2pledger.market.features.settlement.rows import AffirmationRow, Instructio
 from p2pledger.market.features.validators.staking import WithdrawnStake
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.overview import views
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.actions import ActionKind
@@ -122,7 +123,7 @@ def ask_views(stage: Stage) -> None:
             asked = [
                 values.get(each.name, 0 if type(each).__name__ in ("Number", "Switch") else b"") for each in arguments
             ]
-            with suppress(views.NoView, PeerFault):  # The second if it needs other arguments.
+            with suppress(NoView, PeerFault):  # The second if it needs other arguments.
                 views.view(stage.version, block, stage.genesis.validators[0].key, name, tuple(asked))
 
 

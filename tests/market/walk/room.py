@@ -34,7 +34,7 @@ from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.orders import NativeFreeze, OrderRow, OrderStatus
 from p2pledger.market.conditions.published import PublishedValue, series_of
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.features.contracts.execution import ContractRow, pledges_of
+from p2pledger.market.features.contracts.rows import ContractRow, pledges_of
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.payments.rules import Payment, PaymentStatus
@@ -100,7 +100,20 @@ from p2pledger.primitives.market.rscoin import RSCOIN_OPERATIONS
 from p2pledger.primitives.market.trading import TRADING_OPERATIONS, EnterTradingOrder
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asset_text, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Amount,
+    AssetName,
+    Choice,
+    Day,
+    Instrument,
+    Number,
+    Reference,
+    RegisterCode,
+    Salt,
+    Switch,
+    TimeMs,
+)
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
 from tests.market.market_world import (
@@ -479,7 +492,7 @@ class Room:
         return replace(operation, **{item.name: value})  # type: ignore[type-var]
 
     def another_account(self, operation: Operation, item: Any) -> bytes:
-        named = [getattr(operation, each.name) for each in operation.form if isinstance(each, forms.Account)]
+        named = [getattr(operation, each.name) for each in operation.form if isinstance(each, Account)]
         named = [each for each in named if each]
         options = [STRANGER, account(self.pick(tuple(ROLES))), self.pick(named or [STRANGER])]
         return self.pick([*options, b""] if item.optional else options)
@@ -1370,17 +1383,17 @@ class Room:
 
 
 _BREAKERS: Final[dict[type, Callable[[Room, Operation, Any], object]]] = {
-    forms.Account: lambda room, operation, item: room.another_account(operation, item),
-    forms.AssetName: lambda room, operation, item: room.pick((UNKNOWN_ASSET, *ASSETS)),
-    forms.Amount: lambda room, operation, item: room.pick((0, U64_MAX, 1_000_000)),
-    forms.Number: lambda room, operation, item: room.another_number(operation, item),
-    forms.TimeMs: lambda room, operation, item: room.pick((0, 1, room.now_ms, room.now_ms + HOUR_MS, U64_MAX)),
-    forms.Day: lambda room, operation, item: room.today + room.pick((-1, 0, 1, 5, 400)),
-    forms.Reference: lambda room, operation, item: STRANGER,
-    forms.RegisterCode: lambda room, operation, item: room.pick((b"NONE", b"CSDC", b"CCDC", b"ICBC")),
-    forms.Instrument: lambda room, operation, item: room.pick((CASH[:12], SHARE[:12], b"X" * 12)),
-    forms.Salt: lambda room, operation, item: bytes(16),
-    forms.Switch: lambda room, operation, item: not getattr(operation, item.name),
-    forms.Choice: lambda room, operation, item: item.kind(room.dice.below(len(item.kind))),
+    Account: lambda room, operation, item: room.another_account(operation, item),
+    AssetName: lambda room, operation, item: room.pick((UNKNOWN_ASSET, *ASSETS)),
+    Amount: lambda room, operation, item: room.pick((0, U64_MAX, 1_000_000)),
+    Number: lambda room, operation, item: room.another_number(operation, item),
+    TimeMs: lambda room, operation, item: room.pick((0, 1, room.now_ms, room.now_ms + HOUR_MS, U64_MAX)),
+    Day: lambda room, operation, item: room.today + room.pick((-1, 0, 1, 5, 400)),
+    Reference: lambda room, operation, item: STRANGER,
+    RegisterCode: lambda room, operation, item: room.pick((b"NONE", b"CSDC", b"CCDC", b"ICBC")),
+    Instrument: lambda room, operation, item: room.pick((CASH[:12], SHARE[:12], b"X" * 12)),
+    Salt: lambda room, operation, item: bytes(16),
+    Switch: lambda room, operation, item: not getattr(operation, item.name),
+    Choice: lambda room, operation, item: item.kind(room.dice.below(len(item.kind))),
 }
 """Kind of a field -> something else that could stand there."""

@@ -6,8 +6,9 @@ from functools import cache
 
 from p2pledger import core
 from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote, Scheme
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.primitives.market import rscoin
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.rscoin import EndRscoin, ExpelMintette, IssueRscoin, OpenRscoinPeriod, RedeemRscoin
 from tests.market.market_world import BASE_CASH, account, key
 from tests.market.walk.obligations import may_hold, obstruct, obstructed

@@ -61,13 +61,12 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.oversight.reports.exposure import exposures
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer, sign_bundle
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Transaction, Transfer, sign_bundle
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import Lateness
@@ -79,6 +78,7 @@ from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterA
 from p2pledger.primitives.names import AssetKind, asset_id, opened_account_id, stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import (
     BASE_CASH,
     BOND,

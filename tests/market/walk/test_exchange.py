@@ -9,9 +9,10 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatu
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.exchange.rows import rank_of
 from p2pledger.market.features.settlement.credit.commitments import Position
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ServiceBond
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBook, SetBookPhase, Side, book_id

@@ -16,7 +16,7 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.indexes import SUBJECT_BYTES, by_generation, stored_entries
 from p2pledger.market.rule import BlockContext
 from p2pledger.oversight.reports.exposure import exposures
-from p2pledger.primitives.responses.views import pack
+from p2pledger.primitives.responses.packing import pack
 from tests.market.features.indexes.unindexed import without_indexes
 from tests.market.market_world import ROLES, account
 from tests.market.small_market import key

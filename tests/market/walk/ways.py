@@ -45,6 +45,7 @@ from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
     Entitled,
+    MarketClaim,
     OpenAction,
     actions_of,
     payable,
@@ -56,27 +57,29 @@ from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import SubAccount, accounts_of, sub_account_of, sub_accounts_of
 from p2pledger.market.conditions.reorganisations import Reorganised
-from p2pledger.market.features.contracts.execution import ContractRow, MarginRow
+from p2pledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.market.features.escrow.rules import EscrowRow
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim
+from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.market.history.report import ChangedRow
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueItem, DueKind
-from p2pledger.primitives.chain.transactions import Issue, Operation, Redeem, Release, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Redeem, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market import actions, contracts, escrow, instructions, links, money, offers, orders
 from p2pledger.primitives.market.board import SendQuote
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.walk import (
     board,
     cap_table,

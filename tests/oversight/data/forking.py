@@ -14,17 +14,17 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig, write_node_directory
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.server import ServerConfig, write_node_directory
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
-from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Report, SetValidators
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.schema.forms import Operation
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
 from tests.market.trading import dvp, instruct

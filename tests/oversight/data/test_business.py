@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.client.api.events import Moved, events_of
+from p2pledger.client.api.features.events import Moved, events_of
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.features.settlement.rows import InstructionRow

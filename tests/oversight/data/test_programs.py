@@ -8,8 +8,8 @@ from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.market.programs import DeployProgram
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.programs import ProgramRuns, ProgramTrace
-from p2pledger.primitives.responses.views import unpack
 from tests.market.features.programs import assembly as asm
 from tests.market.features.programs.sample_programs import PURSE, allow
 from tests.market.market_world import CASH, account

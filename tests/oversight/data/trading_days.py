@@ -14,8 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pledger import core
-from p2pledger.engine.directory.config import INDEX_FOLDER
-from p2pledger.engine.server import ServerConfig, write_node_directory
+from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig, write_node_directory
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.features.netting.novation import side_id

@@ -16,13 +16,13 @@ import pytest
 import trio
 
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.index import Earlier
-from p2pledger.client.api.queries import Viewed
+from p2pledger.client.api.reading.index import Earlier
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.cluster.index_folder import folder_of
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.index import tape
 from p2pledger.market.index.past import Past
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, Market, at_noon
 from tests.services.web.conftest import bearer, keypair, served

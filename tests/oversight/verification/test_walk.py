@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 import p2pledger.engine.node.rules as node_rules
-from p2pledger.engine.network.effects import RulesRead
+from p2pledger.engine.network.events import RulesRead
 from p2pledger.engine.storage.store import Store
 from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.activation import ActivateRules

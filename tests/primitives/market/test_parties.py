@@ -12,13 +12,13 @@ from p2pledger.primitives.market.parties import (
     IssueClaim,
     RegisterAccount,
     RegisterParty,
-    Role,
     RoleNumber,
     SetPermission,
     Tier,
     is_valid_country,
     is_valid_lei,
 )
+from p2pledger.primitives.schema.properties import Role
 from tests.market.small_market import key
 
 A, B = bytes(31) + b"a", bytes(31) + b"b"

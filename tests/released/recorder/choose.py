@@ -282,7 +282,7 @@ def save(path, nodes, kept):
         RULES_VERSIONS,
         {code: operation_name(kind) for code, kind in sorted(OPERATIONS.items())},
         {int(kind): kind.name.lower() for kind in DueKind},
-        {int(reason): reason.title for reason in Reason if reason.is_of_receipts},
+        {int(reason): reason.title for reason in Reason if reason.is_receipt_code},
         tuple(chains),
         tuple(gate.name for gate in NEWEST_GATES),
         APPLICATIONS,

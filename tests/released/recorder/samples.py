@@ -37,8 +37,8 @@ from typer.testing import CliRunner
 from p2pledger import sync
 from p2pledger.client.access.founding import FoundingFile
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.outbox import Outbox, OutboxEntry
+from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry
 from p2pledger.cli.app import app
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
@@ -66,7 +66,7 @@ def write_keys(facts):
     keypair = development_keypair(1, "member", "alice")
     KeyFile("alice", keypair).save("plain.json")
     KeyFile("alice", keypair).save("encrypted.json", PASSPHRASE)
-    command = ["python", "-m", "p2pledger.signers.example", "plain.json"]
+    command = ["python", "-m", "p2pledger.engine.signers.example", "plain.json"]
     KeyFile("alice", ExternalSigner(command, keypair.public_key, directory=Path())).save("external.json")
     values = json.loads(Path("external.json").read_text())
     values["signer"]["directory"] = "."  # The file has to work wherever it is unpacked.
@@ -76,7 +76,7 @@ def write_keys(facts):
 
 def write_address_book(facts):
     book = AddressBook(bytes(32))
-    book.hear(Endpoint.of("127.0.0.2", 7400), Endpoint.of("127.0.0.1", 7400), 1_000)
+    book.add_reported(Endpoint.of("127.0.0.2", 7400), Endpoint.of("127.0.0.1", 7400), 1_000)
     book.met(Endpoint.of("127.0.0.3", 7401), bytes(range(32)), 2_000)
     Path("addresses.bin").write_bytes(book.encode())
 

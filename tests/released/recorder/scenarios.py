@@ -21,23 +21,26 @@ from p2pledger.engine.directory.applications import allow_applications, genesis_
 from p2pledger.market.contracts.day_counts import CONVENTIONS
 from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.features.obligations.rows import Obligation, obligation_id
 from p2pledger.market.features.orders.sums import ENCUMBRANCE_PAGE
 from p2pledger.market.features.settlement.legacy.unmatched_review import PAGE_TASKS
-from p2pledger.market.features.validators.elastic import PERIOD_MS, period_of
+from p2pledger.engine.ledger.attestations import PERIOD_MS
+from p2pledger.engine.ledger.attestations import current_period
 from p2pledger.market.holdings.due import DueKind, next_due_ms
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.market.history.report import changed_rows
-from p2pledger.engine.ledger.rules_in_force import rules_after
+from p2pledger.engine.ledger.rules_in_force import rules_version_after
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.applications.values import Account, encode_value
-from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Member, Money
 from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer, sign_bundle
-from p2pledger.primitives.chain.work import COSTS, LEAST_BLOCK_WORK
+from p2pledger.primitives.chain.work import COSTS, MIN_BLOCK_WORK
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication, CallPayment
@@ -338,7 +341,7 @@ def test_quick_the_work_of_each_operation():
     kinds = sorted(OPERATIONS.values(), key=lambda kind: operation_name(kind) == "order")
     for kind in kinds:
         batch.append(small(kind))
-        if work(world, batch) >= LEAST_BLOCK_WORK or kind is kinds[-1]:
+        if work(world, batch) >= MIN_BLOCK_WORK or kind is kinds[-1]:
             batch += [world.signed([PAYMENT] * 16, "alice")]
             vote(world, block_work=work(world, batch) - 1)
             assert set(titles(world, *batch)) == {"block_full"}
@@ -388,7 +391,7 @@ def test_quick_a_voted_fee_and_elastic_capacity():
     vote(world, least_fee=10, elastic=1, block_work=250_000, latency_objective_ms=500, latency_band_ms=100, **bounds)
     assert titles(world, offering(9, ALICE, "alice", PAYMENT), offering(99, ALICE, "alice", PAYMENT))[1] == "ok"
     for latency_ms, payments in ((5, 80), (500, 100), (601, 1), (5, 1), (0, 1)):
-        period = period_of(world.books)
+        period = current_period(world.books)
         if latency_ms:
             attestation = AttestLatency(node, period.height, latency_ms)
             assert titles(world, offering(0, account_of_key(node), "csdc", attestation)) == ["ok"]
@@ -402,7 +405,7 @@ def test_quick_trades_stay_open_across_all_activations():
     world.do(calendar(), "operator")
 
     def next_rules():
-        return rules_after(world._header(), world.version, world.spec)
+        return rules_version_after(world._header(), world.version, world.spec)
 
     def trade_until(condition):
         while not condition():
@@ -521,7 +524,7 @@ def fault(world, kind, time_ms):
 
     before, world.may_fault = world.version, True
     with (
-        patch.object(agenda, "HANDLERS", {**agenda.HANDLERS, kind: fail}),
+        patch.object(agenda, "HANDLERS", {**HANDLERS, kind: fail}),
         patch.object(agenda, "end_record_dates", fail),
     ):
         world.wait_until(time_ms)
@@ -782,7 +785,7 @@ def test_quick_the_work_and_the_surcharge_of_channel_entries():
     world, entry = governed(), AppendEntry(ALICE, ALICE, "notes", b"text", b"")
     world.do(OpenChannel(ALICE, "notes", (), ()), "alice")
     batch = [world.signed(entry, "alice"), world.signed([entry, PAYMENT], "alice")]
-    while work(world, batch) <= LEAST_BLOCK_WORK:
+    while work(world, batch) <= MIN_BLOCK_WORK:
         batch.append(world.signed([entry, *[PAYMENT] * 64], "alice"))
     vote(world, block_work=work(world, batch) - 1)
     assert set(titles(world, *batch)) == {"block_full"}

@@ -43,7 +43,7 @@ from p2pledger import sync
 from p2pledger.cli.app import app
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.client.api.outbox import Outbox, OutboxEntry
+from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction, Transfer, sign_bundle
 from p2pledger.primitives.names import asset_id
 from p2pledger.replication import Payment, replicate
@@ -59,7 +59,7 @@ from p2pledger.services.rscoin.party import Party
 from p2pledger.services.rscoin.protocol import RscoinFailed
 from p2pledger.services.rscoin.wallet import Wallet
 from p2pledger.engine.server.safety_stop import record_stop
-from p2pledger.engine.server.scrubbing import FIRST_PASS_DELAY_S
+from p2pledger.engine.server.integrity.scrubbing import FIRST_PASS_DELAY_S
 
 SHARE, BASE_MONEY, COMPANY_SHARE = "CNE100000007@CSDC", "CNY@PBOC", "US0378331005@CSDC"
 ALPHA_BOND = "DE0005140008@CSD"

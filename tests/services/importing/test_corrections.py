@@ -14,7 +14,8 @@ from typer.testing import CliRunner
 
 from p2pledger import KeyFile
 from p2pledger.cli.app import app
-from p2pledger.client.api.client import Client, Refused
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import Refused
 from p2pledger.client.light.client import LightClient
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.importing import Counts, Format, Report, import_market_sync

@@ -8,9 +8,10 @@ from hashlib import sha256
 import pytest
 
 from p2pledger.client.access.consortium import Consortium
-from p2pledger.client.api.client import Client, TimedOut
+from p2pledger.client.api.client import Client
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW
-from p2pledger.services.iso20022.settings import SETTINGS_FILE
+from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import at_noon
 from tests.services.iso20022.back_office import LOAN, Office, advance, enter_both

@@ -21,9 +21,10 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.services.iso20022 import inbox
 from p2pledger.services.iso20022.outgoing import Recipient, status_advice
-from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings
+from p2pledger.services.iso20022.settings import Settings
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, LEI, SHARE, at_noon
 from tests.services.iso20022.back_office import Office, code

@@ -6,9 +6,10 @@ from decimal import Decimal
 import pytest
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.client.confidential.reading import all_pools
 from p2pledger.client.confidential.wallet import Wallet
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.market.confidential import ReplacePoolKey
 from p2pledger.primitives.names import asset_id
 from p2pledger.services.keeper.signing import Keeper

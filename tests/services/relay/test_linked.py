@@ -11,8 +11,8 @@ from typer.testing import CliRunner
 
 from p2pledger import Cluster, LinkedLedgers, Reason, accept_risk, linked_clusters, sync
 from p2pledger.cli.app import app
-from p2pledger.client.api.client import TimedOut
 from p2pledger.cluster.readers import decision
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.market.features.cross_ledger import voting
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair

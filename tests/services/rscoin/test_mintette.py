@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from p2pledger.engine.server.monitoring import Metrics
+from p2pledger.engine.server.observability.monitoring import Metrics
 from p2pledger.engine.storage import record_log
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.tables import LOG_FILE

@@ -18,8 +18,9 @@ import trio
 from trio.testing import MockClock
 
 from p2pledger.client.api import ledger_base
-from p2pledger.client.api.client import Client, Submission
-from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.client.api.sending.submissions import Submission
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.primitives.chain.transactions import SignedTransaction, sign_bundle

@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.development import development_parameters
-from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.finality import check_finality
 from p2pledger.market.proofs.holding_proof import check_holding

@@ -96,17 +96,5 @@ starts from one block that all its honest validators hold as final, like a netwo
     recovered.py    what a start needs
 """
 
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
-from p2pledger.engine.consensus.simplex.engine import Simplex
+from p2pledger.engine.consensus.simplex.engine import Simplex as Simplex
 from p2pledger.engine.consensus.simplex.recovered import RecoveredState as RecoveredState
-
-__all__ = ["Simplex"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
-
-
-add_released_names(__name__)

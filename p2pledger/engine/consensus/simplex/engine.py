@@ -11,7 +11,6 @@ from collections.abc import Container, Mapping, Sequence
 from operator import itemgetter
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
     BlockBuilt,
@@ -58,8 +57,6 @@ from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Simplex"]
 
 _RESENT_FINALISE_VOTES: Final = 4
 _MAX_CERTIFICATES_PER_ANSWER: Final = 64
@@ -1441,6 +1438,3 @@ class Simplex(Engine):
         self._records.append(VoteRecord(vote.epoch, view, int(kind), block, vote.encode()))
         self._out.extend(held.tally.add(self._own_key, vote, checked=True))
         return vote
-
-
-add_released_names(__name__)

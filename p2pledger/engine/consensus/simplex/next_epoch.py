@@ -9,10 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import CertificateArrived, Input, ProposalArrived, VoteArrived
-
-__all__ = ["EarlyMessages"]
 
 _MAX_VOTE_VIEWS: Final = 4
 
@@ -58,6 +55,3 @@ def _buffer_key_and_view(event: EarlyMessage) -> tuple[tuple[int, ...], int]:
     if isinstance(event, ProposalArrived):
         return (1,), event.proposal.vote.view
     return (2, int(event.vote.kind), event.vote.view % _MAX_VOTE_VIEWS), event.vote.view
-
-
-add_released_names(__name__)

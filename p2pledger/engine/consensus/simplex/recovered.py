@@ -5,13 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote
-
-__all__: list[str] = []
 
 _VOTE_KINDS = (1, 2, 3)
 
@@ -57,6 +54,3 @@ class RecoveredState:
             tuple(certificate for certificate in self.certificates if certificate.epoch >= epoch),
             tuple(block for block in self.blocks if block.header.epoch >= epoch),
         )
-
-
-add_released_names(__name__)

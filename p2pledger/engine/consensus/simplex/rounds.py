@@ -14,13 +14,10 @@ from __future__ import annotations
 from collections.abc import Container
 from dataclasses import dataclass, field
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import Proposal
 from p2pledger.engine.consensus.tally import Tally
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
-
-__all__ = ["Round", "Rounds"]
 
 ViewRange = tuple[int, int]
 """A range of views: its first and its last."""
@@ -154,6 +151,3 @@ class Rounds:
         if parent == base:
             return True, None
         return False, (self.final_view + 1, view - 1) if view - 1 > self.final_view else None
-
-
-add_released_names(__name__)

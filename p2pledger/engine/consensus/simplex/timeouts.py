@@ -19,10 +19,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-
-__all__: list[str] = []
-
 _MIN_QUICK_TIMEOUT_MS: Final = 50
 _MAX_STRETCH: Final = 4
 
@@ -115,6 +111,3 @@ class ViewTimeouts:
 
     def _backed_off_timeout_ms(self) -> int:
         return min(max(self._base_ms << min(self._timeouts_in_a_row, 32), self._stretched_ms), self._cap_ms)
-
-
-add_released_names(__name__)

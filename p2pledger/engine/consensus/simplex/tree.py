@@ -8,14 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.deferred import dataclass
-
-__all__ = ["Tree"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +110,3 @@ class Tree:
         self._blocks = {name: block for name, block in self._blocks.items() if block.header.view > final.view}
         self._stored.intersection_update(self._blocks)
         self._lowest_known_ancestors.clear()
-
-
-add_released_names(__name__)

@@ -9,13 +9,10 @@ validators simply rotate.
 from __future__ import annotations
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections import dpos, pos, pow
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
-
-__all__ = ["open_block"]
 
 _MODULE_BY_ENGINE = {"pow": pow, "pos": pos, "dpos": dpos}
 
@@ -33,6 +30,3 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     """
     if spec.engine in _MODULE_BY_ENGINE:
         _MODULE_BY_ENGINE[spec.engine].open_block(branch, header, spec)
-
-
-add_released_names(__name__)

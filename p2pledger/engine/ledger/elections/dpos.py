@@ -51,7 +51,6 @@ from itertools import islice
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Readable, has_evidence_against, read_row
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.ranking import candidates, is_ranking_in_progress, rank_next_keys
@@ -63,8 +62,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import COMMITMENT_TAG, SEED_TAG, tagged_hash
-
-__all__ = ["Delegate", "Schedule", "last_epoch", "open_block"]
 
 _NEWEST_BLOCK_KEY: Final = engine_key(1)
 _DELEGATES_KEY: Final = engine_key(2)
@@ -312,6 +309,3 @@ def _elect_delegates(state: Readable, records: Sequence[Delegate], count: int) -
 def _put_records(branch: core.Branch, number: bytes, epoch: int, records: Sequence[Delegate]) -> None:
     rows = [(entry.key, entry.made, entry.missed, entry.withheld) for entry in sorted(records, key=lambda one: one.key)]
     branch.put(Table.ENGINE, number, encode((1, epoch, rows)))
-
-
-add_released_names(__name__)

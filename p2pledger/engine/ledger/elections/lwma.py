@@ -19,8 +19,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-__all__ = ["next_difficulty"]
-
 
 def next_difficulty(window: Sequence[tuple[int, int]], interval: int, size: int) -> int:
     """Return the difficulty of the next block, which is at least 1.

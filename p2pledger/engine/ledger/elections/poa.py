@@ -9,8 +9,6 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Readable, has_evidence_against, validators_in_force
 from p2pledger.primitives.chain.validators import Validators
 
-__all__ = ["authorities"]
-
 
 def authorities(state: Readable) -> Validators:
     """Return the authorities that may build on this state, in rotation order."""

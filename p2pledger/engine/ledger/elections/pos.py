@@ -37,7 +37,6 @@ from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Readable, read_row
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.lwma import next_difficulty
@@ -50,8 +49,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, tagged_hash
-
-__all__ = ["SLOTS_PER_BLOCK", "base_target", "coin_age", "open_block", "stake_of", "stakes_of"]
 
 _MAX_SLOTS: Final = MAX_SLOWDOWN * SLOTS_PER_BLOCK
 _WINDOW_KEY: Final = engine_key(1)
@@ -176,6 +173,3 @@ def _encode_window(window: _Window) -> bytes:
 def _read_modifiers(state: Readable) -> tuple[bytes, ...]:
     (modifiers,) = read_row(state, Table.ENGINE, _MODIFIERS_KEY, 1)
     return tuple(modifiers)
-
-
-add_released_names(__name__)

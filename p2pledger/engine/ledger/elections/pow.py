@@ -17,7 +17,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Readable, read_row
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.lwma import next_difficulty
@@ -26,8 +25,6 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import U64_MAX, encode
-
-__all__ = ["difficulty_of_next", "next_target", "open_block", "target_of"]
 
 _WINDOW_KEY: Final = engine_key(1)
 
@@ -61,6 +58,3 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
 def _read_window(state: Readable) -> tuple[tuple[int, int], ...]:
     (window,) = read_row(state, Table.ENGINE, _WINDOW_KEY, 1)
     return tuple((time_ms, difficulty) for time_ms, difficulty in window)
-
-
-add_released_names(__name__)

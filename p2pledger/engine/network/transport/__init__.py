@@ -7,30 +7,18 @@ poller.py      one selector, through which a node reads all its sessions
 tls.py         TLS over a socket that does not block
 """
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.events import CLIENT as CLIENT
+from p2pledger.engine.network.events import OBSERVER as OBSERVER
+from p2pledger.engine.network.events import VALIDATOR as VALIDATOR
+from p2pledger.engine.network.events import Identity as Identity
 from p2pledger.engine.network.handshake import LocalIdentity as LocalIdentity
-from p2pledger.engine.network.handshake import Refused
-from p2pledger.engine.network.transport.opening import Address, CannotConnect, connect, open_session
+from p2pledger.engine.network.handshake import Refused as Refused
+from p2pledger.engine.network.transport.opening import Address as Address
+from p2pledger.engine.network.transport.opening import CannotConnect as CannotConnect
+from p2pledger.engine.network.transport.opening import connect as connect
+from p2pledger.engine.network.transport.opening import open_session as open_session
 from p2pledger.engine.network.transport.session import CloseReason as CloseReason
-from p2pledger.engine.network.transport.session import Counters, Session
+from p2pledger.engine.network.transport.session import Counters as Counters
+from p2pledger.engine.network.transport.session import Session as Session
 from p2pledger.engine.network.transport.sessions import LinkFactory as LinkFactory
-from p2pledger.engine.network.transport.sessions import Sessions
-
-__all__ = [
-    "CLIENT",
-    "OBSERVER",
-    "VALIDATOR",
-    "Address",
-    "CannotConnect",
-    "Counters",
-    "Identity",
-    "Refused",
-    "Session",
-    "Sessions",
-    "connect",
-    "open_session",
-]
-
-
-add_released_names(__name__)
+from p2pledger.engine.network.transport.sessions import Sessions as Sessions

@@ -14,10 +14,7 @@ from __future__ import annotations
 import socket
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
-
-__all__ = ["SILENCE_MS", "silent_ms"]
 
 POLL_INTERVAL_S: Final = 5.0
 """The interval between liveness checks of a session."""
@@ -45,6 +42,3 @@ def is_peer_dead(unanswered: int, probes: int, backoff: int, rto_ms: int, last_h
     # The pause between repeated segments is told as it has grown; that between questions for room is not.
     interval_ms = rto_ms if unanswered else rto_ms << min(backoff, 16)
     return 2 * last_heard_ms > 3 * min(interval_ms, _MAX_RETRANSMIT_INTERVAL_MS)
-
-
-add_released_names(__name__)

@@ -26,8 +26,6 @@ from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LI
 from p2pledger.engine.network.transport.tls import CONNECTION_ERRORS, TlsStream
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault, SignerFailed, leaf_exceptions
 
-__all__ = ["Address", "CannotConnect", "LogLine", "connect", "open_session"]
-
 Address = tuple[str, int]
 """Host and port."""
 LogLine = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]

@@ -15,7 +15,6 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 
 _MAX_READY: Final = 64
@@ -100,6 +99,3 @@ class Poller:
     def _reset_wake(self) -> None:
         with suppress(BlockingIOError):
             self._wakeup.clear()
-
-
-add_released_names(__name__)

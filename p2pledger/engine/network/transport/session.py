@@ -29,7 +29,6 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.network.events import (
     Identity,
@@ -42,8 +41,6 @@ from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.network.transport.tls import CONNECTION_ERRORS, TlsStream
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
-
-__all__ = ["CLOSE_TIMEOUT_S", "QUEUE_LIMIT_BYTES", "Counters", "Session"]
 
 CLOSE_TIMEOUT_S: Final = 1.0
 """How long an ending session may take to send what is queued, and to see that the other end got it."""
@@ -460,6 +457,3 @@ def describe_error(error: BaseException) -> str:
     """Return the underlying error's description of why a connection broke."""
     cause = error.__cause__ or error
     return str(cause) or type(cause).__name__
-
-
-add_released_names(__name__)

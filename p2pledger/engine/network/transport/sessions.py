@@ -26,7 +26,6 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.forking import release_after_fork
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.events import (
@@ -57,8 +56,6 @@ from p2pledger.engine.network.transport.session import (
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.messages import Submit
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-
-__all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "Sessions"]
 
 LinkFactory = Callable[[Identity], Link | None]
 """Returns the modelled link to a peer, or None if it is not shaped."""
@@ -516,6 +513,3 @@ class Sessions:
         if session.identity.role == CLIENT:
             return await session.run_polled(poller, take_from_client)
         return await session.run_polled(poller, lambda payloads: take(events_of(payloads)))
-
-
-add_released_names(__name__)

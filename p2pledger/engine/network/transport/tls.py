@@ -36,10 +36,6 @@ from typing import Final
 
 import trio
 
-from p2pledger._compat.aliases import add_released_names
-
-__all__ = ["TlsStream"]
-
 CONNECTION_ERRORS: Final = (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError)
 """The errors raised when the connection has broken (see their cause), or was closed locally."""
 _READ_BYTES: Final = 65_536
@@ -302,6 +298,3 @@ class TlsStream:
     def _translate_error(self, error: OSError) -> Exception:
         self._check_is_open()
         return trio.BrokenResourceError(f"the connection broke: {error}")
-
-
-add_released_names(__name__)

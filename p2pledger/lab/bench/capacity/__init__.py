@@ -60,31 +60,24 @@ from __future__ import annotations
 import time
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.lab.bench.capacity.budget import Budget
-from p2pledger.lab.bench.capacity.lottery_search import luck_of, search_by_luck
+from p2pledger.lab.bench.capacity.lottery_search import luck_of as luck_of
+from p2pledger.lab.bench.capacity.lottery_search import search_by_luck
 from p2pledger.lab.bench.capacity.rotation_search import search_by_turn
-from p2pledger.lab.bench.capacity.saturation import BY_LUCK, Saturated
-from p2pledger.lab.bench.capacity.settings import DEFAULT_SIZES, FOUR_REGIONS, Settings, interval_parameters
-from p2pledger.lab.bench.capacity.verdict import judge
+from p2pledger.lab.bench.capacity.saturation import BY_LUCK
+from p2pledger.lab.bench.capacity.saturation import Saturated as Saturated
+from p2pledger.lab.bench.capacity.settings import DEFAULT_SIZES as DEFAULT_SIZES
+from p2pledger.lab.bench.capacity.settings import FOUR_REGIONS as FOUR_REGIONS
+from p2pledger.lab.bench.capacity.settings import Settings
+from p2pledger.lab.bench.capacity.settings import interval_parameters as interval_parameters
+from p2pledger.lab.bench.capacity.verdict import judge as judge
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
-
-__all__ = [
-    "DEFAULT_SIZES",
-    "FOUR_REGIONS",
-    "Saturated",
-    "Settings",
-    "interval_parameters",
-    "judge",
-    "luck_of",
-    "measure_capacity",
-]
 
 
 def measure_capacity(settings: Settings, folder: Path, progress: Progress) -> Results:
@@ -117,7 +110,3 @@ def measure_capacity(settings: Settings, folder: Path, progress: Progress) -> Re
     rows, summary = (search_by_luck if plan.engine in BY_LUCK else search_by_turn)(settings, start, left, results.keep)
     results.finish(rows, summary)
     return results
-
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

@@ -12,8 +12,6 @@ from p2pledger.lab.bench.capacity.saturation import Saturated, saturate, saturat
 from p2pledger.lab.bench.capacity.settings import Settings
 from p2pledger.lab.bench.settlement_run import Plan
 
-__all__ = ["what_binds"]
-
 _LESS_BINDS: Final = 1.5
 """The speed-up that is assumed when a constraint is removed, to choose the load and length of the next run."""
 _BINDING_GAIN: Final = 0.10

@@ -10,22 +10,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.errors import P2PLedgerError
-
-__all__ = [
-    "END_S",
-    "NO_TIME",
-    "PROBED_AGAIN_S",
-    "PROBED_S",
-    "SATURATED_AGAIN_S",
-    "SATURATED_S",
-    "Budget",
-    "Run",
-    "Start",
-    "what_is_overdue_ends_it",
-]
 
 SATURATED_S: Final = 230.0
 """Seconds after the start by which a quick measurement must have saturated all sizes."""
@@ -108,6 +94,3 @@ def what_is_overdue_ends_it() -> Iterator[None]:
     except P2PLedgerError as error:
         if error.code != "overdue":
             raise
-
-
-add_released_names(__name__)

@@ -31,8 +31,6 @@ from p2pledger.lab.bench.capacity.settings import Settings
 from p2pledger.lab.bench.capacity.verdict import Keep, Rows, empty_row, is_unmeasured
 from p2pledger.lab.bench.propagation import stale_share
 
-__all__ = ["luck_of", "search_by_luck"]
-
 _MOST_STALE: Final = 0.01
 """The largest share of blocks that may have a competing block, if a block size is to count as secure."""
 _CONNECTED: Final = 0.9

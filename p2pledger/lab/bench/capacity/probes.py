@@ -15,8 +15,6 @@ from p2pledger.lab.bench.lateness import withheld_figures
 from p2pledger.lab.bench.propagation import BlockTimes
 from p2pledger.lab.bench.tables import histogram_of
 
-__all__ = ["Load", "load_after", "probe", "probe_warmup_s"]
-
 _LOWER_SHARES: Final = (0.8, 0.7, 0.6, 0.5, 0.4, 0.3)
 """The lower loads to try after a probe has failed, as shares of the saturation throughput."""
 _CARRIED: Final = 0.95

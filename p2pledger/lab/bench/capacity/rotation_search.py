@@ -36,8 +36,6 @@ from p2pledger.lab.bench.capacity.settings import Settings
 from p2pledger.lab.bench.capacity.verdict import Keep, Rows, empty_row, is_fill_alone, is_unmeasured
 from p2pledger.lab.bench.statistics import failure_bound
 
-__all__ = ["search_by_turn"]
-
 _BEST_SHARE: Final = 0.95
 """The capacity is the smallest block size that reaches this share of the best throughput."""
 _PROBE_BLOCKS: Final = 200

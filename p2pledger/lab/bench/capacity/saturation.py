@@ -14,22 +14,6 @@ from p2pledger.lab.bench.propagation import CLOCKS, BlockTimes, fit_times
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
 
-__all__ = [
-    "BY_LUCK",
-    "DRAIN_OBJECTIVES",
-    "FULL",
-    "QUICK_WARMUP_S",
-    "SATURATING_BLOCKS",
-    "SHARE",
-    "Saturated",
-    "fits_of",
-    "interval_ms_of",
-    "saturate",
-    "saturating_rate",
-    "saturating_s",
-    "why_not",
-]
-
 SHARE: Final = 0.9
 """The first probe's load, as a share of the saturation throughput. It is also the target fill of the blocks."""
 _SOONER: Final = 0.9

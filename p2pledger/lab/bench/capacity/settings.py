@@ -8,12 +8,9 @@ from math import inf
 from typing import Any, Final
 
 from p2pledger.client.access.development import measure_difficulty
-from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.lab.bench.settlement_run import Plan
-from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, SLOTS_PER_BLOCK
 from p2pledger.primitives.errors import InvalidInput
-
-__all__ = ["DEFAULT_SIZES", "FOUR_REGIONS", "Settings", "interval_parameters", "pace_parameters", "sized"]
 
 DEFAULT_SIZES: Final = (16_384, 40_000, 100_000, 250_000, 640_000, 1_640_000)
 """Block sizes that span two orders of magnitude."""

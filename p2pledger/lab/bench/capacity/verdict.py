@@ -12,8 +12,6 @@ from p2pledger.lab.bench.lateness import lag_ms, withheld_figures
 from p2pledger.lab.bench.statistics import slope_bound
 from p2pledger.lab.bench.tables import histogram_of
 
-__all__ = ["Keep", "Rows", "empty_row", "is_fill_alone", "is_unmeasured", "judge", "why_unusable"]
-
 _SLOPE_SHARE: Final = 0.01
 """The largest backlog growth per second with which a probe still passes, as a fraction of the offered rate."""
 _COLUMNS: Final = (

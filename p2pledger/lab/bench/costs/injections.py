@@ -13,13 +13,15 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.client.access.consortium import Consortium
-from p2pledger.client.api.client import CannotConnect, Client, Outcome
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Holding, Table, holding_key
+from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.fetch import fetch_certified_headers
 from p2pledger.lab.bench.costs.findings import (
     BANK,
@@ -41,13 +43,7 @@ from p2pledger.lab.sim.baseline import BONDS, CASH, REGISTERS
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.proofs.holding_proof import HoldingProof, check_holding, rows_to_prove
 from p2pledger.primitives.chain.evidence import Equivocator, check_evidence
-from p2pledger.primitives.chain.transactions import (
-    Issue,
-    Operation,
-    SignedTransaction,
-    Transfer,
-    delivery_versus_payment,
-)
+from p2pledger.primitives.chain.transactions import Issue, SignedTransaction, Transfer, delivery_versus_payment
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import verify
@@ -56,6 +52,7 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
+from p2pledger.primitives.schema.forms import Operation
 
 _PATIENCE_S: Final = 120.0
 

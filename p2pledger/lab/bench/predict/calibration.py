@@ -18,13 +18,13 @@ import trio
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine import system
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import VALIDATOR, Event, Received, SessionOpened
+from p2pledger.engine.network.events import VALIDATOR, Event, Received, SessionOpened
 from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.shaping import Link, LinkShape, Uplink
 from p2pledger.engine.network.topology import Topology
-from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.poller import Poller
-from p2pledger.engine.server.resources import processor_count
+from p2pledger.engine.network.transport.sessions import Sessions
+from p2pledger.engine.server.loop.resources import processor_count
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.bench.progress import Progress

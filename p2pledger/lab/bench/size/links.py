@@ -16,7 +16,7 @@ from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.cluster.node_health import healths_of
 from p2pledger.engine.network.regions import REGIONS
 from p2pledger.engine.network.topology import Override, Region, Topology
-from p2pledger.engine.server.heartbeat import HEARTBEAT_INTERVAL_S
+from p2pledger.engine.server.observability.heartbeat import HEARTBEAT_INTERVAL_S
 from p2pledger.lab.bench.predict.placement import names_of, placed
 
 RoundTrips = Mapping[frozenset[str], int]

@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.engine.server.children import end_child, module_command, open_child
+from p2pledger.engine.server.hosting.children import end_child, module_command, open_child
 from p2pledger.lab.load.generator import Outcome
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.errors import P2PLedgerError

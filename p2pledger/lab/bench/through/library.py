@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final
 
-from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.names import all_decimals
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.names import all_decimals
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.bench.through.calls import Call, Interface
 from p2pledger.lab.bench.venue import WITHIN_S

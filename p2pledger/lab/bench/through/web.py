@@ -15,7 +15,7 @@ from typing import Any, Final
 import h11
 import trio
 
-from p2pledger.client.api.names import all_decimals
+from p2pledger.client.api.preparing.names import all_decimals
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.directory.config import load_config
@@ -23,7 +23,8 @@ from p2pledger.lab.bench.through.calls import HOST, Call, Interface, serving
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.notation.operations import Names, format_operation_fields
+from p2pledger.primitives.notation.operations import format_operation_fields
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.services.web.tokens import Token

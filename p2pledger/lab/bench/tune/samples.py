@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from p2pledger.lab.bench.finality import costs_of
 from p2pledger.lab.bench.histogram import Histogram
-from p2pledger.lab.bench.settlement_run import Plan, lag_allowed_ms
+from p2pledger.lab.bench.lateness import lag_allowed_ms
+from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.statistics import least_squares, slope_bound
 from p2pledger.lab.bench.tune.settings import Point
 

@@ -22,7 +22,8 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.client import ConnectionLost, Outcome, TimedOut
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.staleness import StaleAnswer
 from p2pledger.lab.bench.two_ledgers.sales import balances, discrepancies, sale
 from p2pledger.lab.bench.two_ledgers.worker import EARMARK, NOTHING, REFUSE, RELAY, Order, Worker, write_orders

@@ -20,11 +20,13 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.directory import usage_of
-from p2pledger.client.api.client import Client, TimedOut
+from p2pledger.client.api.client import Client
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.lab.bench.two_ledgers.sales import BOND, BROKERS, MONEY, balances, discrepancies, sale
 from p2pledger.lab.bench.two_ledgers.worker import RELAY, Worker
-from p2pledger.primitives.chain.transactions import Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.market.cross_ledger import CrossTerms
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.relay.clusters import CASH, SECURITIES, LinkedClusters, linked_clusters
 from p2pledger.services.relay.views import hash_of, links_of, trade_on
 

@@ -26,9 +26,9 @@ from p2pledger.client.access.consortium import BANK, Consortium, MemberPlan
 from p2pledger.lab.bench.year.books import OwnBooks
 from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.load.trades import isin_of
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.market.calendars import NO_OFFSET, CloseDay, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import CloseDay, Lateness, SetCalendar
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
@@ -36,7 +36,8 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
-from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 from p2pledger.primitives.text.rates import read_rate
 
 GROSS, NETTED = "XGRS", "XNET"

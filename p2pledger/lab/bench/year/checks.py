@@ -14,9 +14,9 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.consortium import Consortium
-from p2pledger.client.api.account_statement import account_statement
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.reading.account_statement import account_statement
+from p2pledger.client.api.reading.index import connect_index
 from p2pledger.engine.directory.config import load_config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.bench.progress import Progress

@@ -26,9 +26,10 @@ from p2pledger.engine.directory.config import (
 from p2pledger.engine.server.disk_usage import usage_of
 from p2pledger.engine.storage.batch_files import list_batch_files
 from p2pledger.engine.storage.copies import copy_database
+from p2pledger.engine.storage.files import VOTES_FILE
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
-from p2pledger.market.index.store import INDEX_FILE
+from p2pledger.engine.storage.tables import CHAIN_FILE
+from p2pledger.market.index.reader import INDEX_FILE
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 

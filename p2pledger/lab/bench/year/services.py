@@ -25,7 +25,7 @@ from p2pledger.lab.bench.year.foreign import FOREIGN, LINK, foreign_vote
 from p2pledger.lab.bench.year.views import Question
 from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Redeem
+from p2pledger.primitives.chain.transactions import Define, Issue, Redeem
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market import (
     ballots,
@@ -49,6 +49,7 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import PRICE_SCALE
 

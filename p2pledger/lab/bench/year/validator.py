@@ -30,7 +30,7 @@ from p2pledger.engine.ledger.tables import Holding
 from p2pledger.engine.node.effects import Compute, Halt, Log, Persist, ReportAdmission
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.outbox import NodeEffect
-from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.store.retention import RetainingArchive
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.bench.year.books import Position

@@ -9,7 +9,8 @@ from typing import Any
 
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.lab.bench.year.timing import Timed, best_ms
-from p2pledger.market.overview.views import ARGUMENTS, NoView, view
+from p2pledger.market.overview.views import ARGUMENTS, view
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Value
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
 from p2pledger.engine import system
-from p2pledger.engine.server.children import module_command, start_child
+from p2pledger.engine.server.hosting.children import module_command, start_child
 from p2pledger.primitives.errors import P2PLedgerError
 
 

@@ -10,8 +10,8 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.lab.demo.venues import plan
 from p2pledger.lab.demo.venues.plan import MONEY, SHARE, Way
 from p2pledger.oversight.reports.liquidity import Position, funding_for
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.fails import AuthorisePenalties, Categorised, SetFailRules
 from p2pledger.primitives.market.instructions import AuthoriseVenue
@@ -19,8 +19,8 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, genesis_account_id
-
-__all__ = ["BANK", "DEPOSITORY", "MEMBERS", "Act", "holdings", "stages"]
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import NO_OFFSET
 
 DEPOSITORY, BANK = genesis_account_id("CSDC"), genesis_account_id("ICBC")
 MEMBERS: Final = (

@@ -13,8 +13,6 @@ from p2pledger.market.features.settlement.rows import InstructionRow, Settlement
 from p2pledger.oversight.reports.liquidity import Credit, Ended, Figures, Trade, figures_of, nets_of
 from p2pledger.primitives.names import asset_text
 
-__all__ = ["Failures", "Result", "Sent", "result_of"]
-
 
 class Sent(NamedTuple):
     """A trade that was sent. ``took_ms`` is the time from sending it until its venue heard that its block is final."""

@@ -27,7 +27,7 @@ from p2pledger.lab.demo.venues.results import Failures, Sent, result_of
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.market.holdings.due import DueItem
 from p2pledger.oversight.reports.liquidity import Figures, Trade
-from p2pledger.primitives.chain.transactions import Operation, Transfer
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.contracts import PublishValue
@@ -36,9 +36,8 @@ from p2pledger.primitives.market.instructions import Instruct, Origin, Settle
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["Report", "played"]
 
 _PATIENCE_S: Final = 60.0
 _LOOK_AGAIN_S: Final = 0.05

@@ -25,20 +25,17 @@ scenario exceeds that on purpose.
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.lab.sim.byzantine.base import Villain
 from p2pledger.lab.sim.byzantine.equivocator import Equivocator
 from p2pledger.lab.sim.byzantine.forgers import Forger, Impersonator, Replayer, StaleVoter
 from p2pledger.lab.sim.byzantine.omissions import Nuller, Silent, Withholder
 from p2pledger.lab.sim.byzantine.producers import BlockForger, DoubleProducer, Grinder, LongRangeStaker, SelfishMiner
 from p2pledger.lab.sim.byzantine.saboteur import Saboteur
-from p2pledger.lab.sim.world import PeerLike
+from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["FORGER", "PRIVATE_CHAIN", "TWINS", "VILLAINS", "disguise", "villains_of"]
 
 TWINS: Final = "twins"
 PRIVATE_CHAIN: Final = "private chain"
@@ -92,7 +89,3 @@ def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, cha
     if behaviour is None:
         raise ValueError(f"there is no Byzantine node of kind {kind!r}")
     return behaviour(inner, genesis, keypair, chance)
-
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

@@ -6,17 +6,10 @@ import random
 from collections.abc import Iterable
 
 from p2pledger import core
-from p2pledger.engine.network.effects import (
-    CLIENT,
-    Effect,
-    Event,
-    Identity,
-    Received,
-    Send,
-    SessionClosed,
-    SessionOpened,
-)
-from p2pledger.lab.sim.world import PeerLike
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
+from p2pledger.engine.node.effects import Effect
+from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
     CertificateMessage,
@@ -29,8 +22,6 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Villain", "said"]
 
 
 class Villain:

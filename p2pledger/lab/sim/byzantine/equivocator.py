@@ -9,9 +9,11 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from p2pledger.engine.network.effects import Effect, Received, Send
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import Received
+from p2pledger.engine.node.effects import Effect
 from p2pledger.lab.sim.byzantine.base import Villain
-from p2pledger.lab.sim.world import PeerLike
+from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
@@ -25,8 +27,6 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Equivocator"]
 
 
 class Equivocator(Villain):

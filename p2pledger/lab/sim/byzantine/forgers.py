@@ -10,10 +10,12 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import validators_in_force
-from p2pledger.engine.network.effects import Effect, Received, Send
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import Received
 from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node.effects import Effect
 from p2pledger.lab.sim.byzantine.base import Villain
-from p2pledger.lab.sim.world import PeerLike
+from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
@@ -30,8 +32,6 @@ from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Forger", "Impersonator", "Replayer", "StaleVoter"]
 
 _KEPT_FRAMES: Final = 256
 _KEPT_VIEWS: Final = 64

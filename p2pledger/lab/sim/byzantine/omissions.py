@@ -6,9 +6,11 @@ import random
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger.engine.network.effects import Effect, Received, Send
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.events import Received
+from p2pledger.engine.node.effects import Effect
 from p2pledger.lab.sim.byzantine.base import Villain
-from p2pledger.lab.sim.world import PeerLike
+from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
     BatchForLeader,
@@ -23,8 +25,6 @@ from p2pledger.primitives.chain.messages import (
 )
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["Nuller", "Silent", "Withholder"]
 
 
 class Silent(Villain):

@@ -14,31 +14,20 @@ from p2pledger.engine.consensus.eligibility import PosEligibility
 from p2pledger.engine.consensus.pos import coin_age, kernel_hash, kernel_wins, next_modifier
 from p2pledger.engine.ledger.elections.dpos import Schedule, shuffle_keys
 from p2pledger.engine.ledger.tables import Table, engine_key
-from p2pledger.engine.network.effects import (
-    Compute,
-    Computed,
-    Effect,
-    Event,
-    Persist,
-    Received,
-    Send,
-    SetTimer,
-    Started,
-    TimerFired,
-)
+from p2pledger.engine.network.effects import Send, SetTimer
+from p2pledger.engine.network.events import Computed, Event, Received, Started, TimerFired
 from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node.effects import Compute, Effect, Persist
 from p2pledger.engine.node.eligibility import read_eligibility
 from p2pledger.lab.sim.byzantine.base import Villain
 from p2pledger.lab.sim.disk import Disk
-from p2pledger.lab.sim.world import PeerLike
+from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import BlockMessage, Branch, Status, WantBlocks, WantBranch, decode_message
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import SEED_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
-
-__all__ = ["BlockForger", "DoubleProducer", "Grinder", "LongRangeStaker", "SelfishMiner"]
 
 _REVEAL_EVERY: Final = 12
 """The number of heights between the long-range attacker's attempts to reveal its chain."""

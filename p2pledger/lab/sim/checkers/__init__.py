@@ -26,8 +26,6 @@ from p2pledger.lab.sim.checkers.validity import check_validity
 from p2pledger.lab.sim.checkers.votes import check_votes
 from p2pledger.lab.sim.evidence import Evidence, Violation
 
-__all__ = ["BOOKKEEPERS", "CHECKERS", "judge", "judge_beyond"]
-
 CHECKERS: Final[tuple[tuple[str, Callable[[Evidence], list[str]]], ...]] = (
     ("agreement", check_agreement),
     ("finality", check_finality),

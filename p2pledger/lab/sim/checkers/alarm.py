@@ -9,8 +9,6 @@ from __future__ import annotations
 from p2pledger.lab.sim.checkers.agreement import check_agreement
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_alarm", "has_alarm"]
-
 ALARM = "finality_violated"
 
 

@@ -25,8 +25,6 @@ from p2pledger.lab.sim.checkers.elections import Delegation, Election, Stakes, T
 from p2pledger.lab.sim.evidence import Evidence
 from p2pledger.primitives.chain.versions import Gate
 
-__all__ = ["Books", "History", "Page", "identifier_of", "replay", "unpack"]
-
 LIMIT = 2**64
 LOOKALIKES, OFFERS, SHARED = 22, 34, 63
 ESCROWED, EXPIRY = 3, b"\x03"

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_bounds"]
-
 
 def check_bounds(evidence: Evidence) -> list[str]:
     return [

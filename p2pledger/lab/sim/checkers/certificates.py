@@ -13,8 +13,6 @@ from nacl.exceptions import BadSignatureError
 from p2pledger.lab.sim.checkers.books import History, pack, unpack
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_certificates"]
-
 KINDS = {1: "notarisation", 2: "nullification", 3: "finalisation"}
 
 

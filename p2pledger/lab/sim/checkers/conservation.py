@@ -13,8 +13,6 @@ from collections import Counter
 from p2pledger.lab.sim.checkers.books import History, identifier_of, unpack
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_conservation"]
-
 ASSETS, HOLDINGS, LOCKS, ENCUMBRANCES, FLOWS = 2, 3, 4, 15, 36
 
 

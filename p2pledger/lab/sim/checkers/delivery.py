@@ -15,8 +15,6 @@ from collections import Counter
 
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_delivery"]
-
 PENDING, REVERTED, CONFIRMED, SETTLED = 1, 2, 3, 4
 WORDS = {0: "nothing", PENDING: "pending", REVERTED: "reverted", CONFIRMED: "confirmed", SETTLED: "settled"}
 FOLLOWS = {

@@ -15,8 +15,6 @@ from typing import Any, Protocol
 
 import msgpack
 
-__all__ = ["Delegation", "Election", "Stakes", "Turns", "View", "Work", "contradiction"]
-
 ALL_HASHES = 2**256
 
 

@@ -9,8 +9,6 @@ import msgpack
 
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_finality"]
-
 PARENT = 5
 
 

@@ -9,8 +9,6 @@ from typing import Final
 
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_idle"]
-
 _TIMERS_PER_NODE_HOUR: Final = 360
 _FRAMES_PER_NODE_HOUR: Final = 60
 

@@ -6,8 +6,6 @@ from __future__ import annotations
 
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_progress"]
-
 
 def check_progress(evidence: Evidence) -> list[str]:
     faults = [

@@ -12,8 +12,6 @@ from collections import Counter
 from p2pledger.lab.sim.checkers.books import History
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_validity"]
-
 _BY_ASSET = (2, 3, 4)
 _WITHOUT_MARKET = (0, 1, 5, 6, 7, 9, 10, 11, 12, 13, 14)
 """The tables that the reference ledger knows in full when market business runs.

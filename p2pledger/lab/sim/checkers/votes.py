@@ -10,8 +10,6 @@ import msgpack
 
 from p2pledger.lab.sim.evidence import Evidence
 
-__all__ = ["check_votes"]
-
 NOTARISE, NULLIFY, FINALISE = 1, 2, 3
 
 

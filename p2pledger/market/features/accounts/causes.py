@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.feature import MovementCauses
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import (
     ExecutedBlock,
@@ -13,6 +12,7 @@ from p2pledger.market.reading.causes import (
     delivery_of,
 )
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 
 

@@ -18,7 +18,7 @@ from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.features.accounts.key_names import update_key_names
 from p2pledger.market.features.accounts.markers import MarkerRow, make_marker
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, require_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import (
@@ -32,9 +32,11 @@ from p2pledger.market.rule import (
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
 _CURRENCY: Final = re.compile(rb"[A-Z]{3}\0{9}")
 
@@ -247,7 +249,7 @@ class SetFinalityRule:
         books.put_finality(operation.asset, FinalityRow(operation.confirmations) if operation.confirmations else None)
 
 
-RULES: Final[Mapping[type[tx.Operation], Rule[Any]]] = MappingProxyType(
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {
         tx.Transfer: TransferRule(),
         tx.Lock: LockRule(),

@@ -54,7 +54,8 @@ from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Instrument, Operation, since
+from p2pledger.primitives.schema.fields import Instrument
+from p2pledger.primitives.schema.forms import Operation, since
 
 MAX_QUEUE_BYTES: Final = MOST_OPEN * MAX_DRAFT_BYTES
 """The limit on a party's open requests: as much state as its open drafts may take."""

@@ -17,14 +17,7 @@ from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
 from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
-from p2pledger.market.features.settlement.rows import (
-    ALLOCATED,
-    InstructionRow,
-    LegRow,
-    Settlement,
-    legs_of,
-    principal_of,
-)
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, principal_of
 from p2pledger.market.reading.access import Reading, operations_of, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index
@@ -42,6 +35,7 @@ from p2pledger.primitives.responses.bookings import (
     UnpairedBookingLine,
     UnpairedBookings,
 )
+from p2pledger.primitives.responses.matching import ALLOCATED
 from p2pledger.primitives.responses.views import LegLine
 
 _MAX_SUMMED_PARTS: Final = 64

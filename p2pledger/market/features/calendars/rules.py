@@ -27,8 +27,6 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
 
-__all__ = ["RULES"]
-
 _MOST_CLOSED: Final = 64
 """The limit on a calendar's days that are closed at short notice. Days more than a year in the past do not count."""
 _REMEMBERED_DAYS: Final = 366

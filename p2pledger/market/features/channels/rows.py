@@ -9,11 +9,12 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.primitives.chain.transactions import Operation, Transfer
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import ENTRY_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.market.channels import AppendEntry
+from p2pledger.primitives.schema.forms import Operation
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,9 +52,9 @@ from p2pledger.primitives.market.confidential import (
     pool_income_id,
     pooled_asset,
 )
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 
 _LEG_CODES: Final = EnterPool.code, TransferNotes.code, LeavePool.code
 _COUNT_LEGS: Final = b"".join(struct.pack(">II", code in _LEG_CODES, 0) for code in range(256))

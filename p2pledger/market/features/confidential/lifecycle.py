@@ -36,12 +36,12 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.confidential import ClosePool, OpenPool, PoolKey, ReplacePoolKey, pool_account
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolKeys
+from p2pledger.primitives.schema.properties import Role
 
 CLEARED_AT_ONCE: Final = 128
 _NOTES_PER_COST: Final = 4

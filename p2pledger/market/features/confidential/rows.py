@@ -9,7 +9,8 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table
 from p2pledger.market.conditions import instruments
 from p2pledger.market.conditions.money import require_usable
-from p2pledger.market.conditions.orders import OrderOver, OrderRow, name_of, orders_over
+from p2pledger.market.conditions.order_effects import OrderOver
+from p2pledger.market.conditions.orders import OrderRow, name_of, orders_over
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.pools import Income, Pool, PoolFreeze, pool_of, put_pool, store_pool
 from p2pledger.market.features.confidential.verification import number_of, scalar

@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.contracts.lateness import is_at_fault
 from p2pledger.market.features.contracts.rows import MarginRow, Pledged, pledges_of
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeMargin
 
 

@@ -24,7 +24,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Savepoint
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.restrictions import require_deliverable
@@ -32,14 +31,13 @@ from p2pledger.market.conditions.valuation import lapse_of
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.features.contracts.close_out import set_off, wind_up
-from p2pledger.market.features.contracts.forfeiture import close_out, default, exposure_of
+from p2pledger.market.features.contracts.forfeiture import close_out, default
 from p2pledger.market.features.contracts.gridlock import settle_jointly
 from p2pledger.market.features.contracts.income import note_late_income, with_deliveries
 from p2pledger.market.features.contracts.lateness import (
     advance_clocks,
     delay_ms,
     is_at_fault,
-    is_short,
     outage_ms,
     patience_of,
     start_clocks,
@@ -54,12 +52,10 @@ from p2pledger.market.features.contracts.rows import (
     LateReceipt,
     MarginRow,
     Owed,
-    Pledged,
     Rest,
     end,
     hand_over,
     late_receipt_keys,
-    pledges_of,
     require_contract,
     wake,
 )
@@ -86,24 +82,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
-
-__all__ = [
-    "ContractOf",
-    "ContractRow",
-    "ContractStatus",
-    "MarginRow",
-    "Owed",
-    "Pledged",
-    "begin",
-    "close_out",
-    "end",
-    "execute_contract",
-    "exposure_of",
-    "is_short",
-    "pledges_of",
-    "require_contract",
-    "wake",
-]
 
 
 def begin(books: Books, agreed: AgreeContract, contract: Contract, block: BlockContext) -> None:
@@ -382,6 +360,3 @@ def _pay(books: Books, block: BlockContext, row: ContractRow, secured: Sequence[
     if short or is_forbidden:
         books.roll_back_to(mark)
     return short, is_forbidden
-
-
-add_released_names(__name__)

@@ -5,7 +5,6 @@ Later versions use ``close_out.py``.
 
 from __future__ import annotations
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.contracts.decimals import times
@@ -108,6 +107,3 @@ def close_out(
     for asset, amount in pledged.items() if claim > 0 else ():
         hand_over(books, block, row, asset, debtor, amount)
     end(books, block, identifier, row, ContractStatus.DEFAULTED, 0)
-
-
-add_released_names(__name__)

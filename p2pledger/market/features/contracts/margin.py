@@ -21,7 +21,6 @@ from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.margin_calls import (
@@ -68,8 +67,6 @@ from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["RULES", "call_margin"]
 
 
 class AgreeMarginRule:
@@ -222,6 +219,3 @@ def note_pledge(books: Books, block: BlockContext, row: ContractRow, account: by
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({AgreeMargin: AgreeMarginRule()})
-
-
-add_released_names(__name__)

@@ -19,10 +19,11 @@ from p2pledger.market.conditions.valuation import owed_for, with_outturns
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow, Pledged, forget_late_receipts
 from p2pledger.market.features.contracts.terms import named_assets
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 
 
 def _accept_outturns(books: Books, block: BlockContext, change: Change, key: bytes, row: MarginRow) -> None:

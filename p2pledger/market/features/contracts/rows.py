@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from enum import IntEnum
 from typing import Annotated, ClassVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow
@@ -394,6 +393,3 @@ def hand_over(
         cause = Cause.OWNER if block.has(Gate.COLLATERAL_MEETS_GUARDS) else Cause.SETTLEMENT
         route, is_outturn = (payer, spot, payee, FREE_SPOT), is_pledged_outturn(books, row.terms.id, payer, asset)
         move(books, block, Movement(asset, *route, amount, cause, 0, purpose, is_outturn=is_outturn))
-
-
-add_released_names(__name__)

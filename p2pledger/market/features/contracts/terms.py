@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.market.conditions.needed import Need, needed
@@ -37,22 +36,6 @@ from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import day_text
-
-__all__ = [
-    "FAULTS",
-    "LOANS",
-    "RETRY_MS",
-    "calendar_of",
-    "cost_of",
-    "end_of",
-    "faults_of_terms",
-    "judging_terms",
-    "next_ms",
-    "require_few_events",
-    "require_runs",
-    "running",
-    "unit_of",
-]
 
 FAULTS: Final = (InvalidInput, PeerFault, ArithmeticError, LookupError, TypeError, ValueError)
 """The errors that evaluating a user's terms, or a bug, can raise. Scheduled tasks catch ``faults_of_terms`` instead."""
@@ -415,6 +398,3 @@ def _require_payable(books: Books, events: list[Event]) -> None:
     limits = {currency: U64_MAX * unit_of(books, asset_id(currency)) for currency in sorted({each for _, each in net})}
     if any(abs(amount) > limits[currency] for currency, amount in amounts):
         raise Refused(Reason.BAD_CONTRACT, "a payment is above 2^64 - 1 smallest units")
-
-
-add_released_names(__name__)

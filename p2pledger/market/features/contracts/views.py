@@ -30,8 +30,6 @@ from p2pledger.primitives.responses.views import ContractLine, Contracts, UnitsL
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
 
-__all__ = ["contract", "contracts", "margin_needs", "needed_by", "untold_text"]
-
 
 def contracts(read: Reading, fields: Fields) -> Contracts:
     """The contracts of a party's accounts that have not ended: the 1,000 that are due first."""

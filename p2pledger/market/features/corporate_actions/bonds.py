@@ -25,7 +25,6 @@ from fractions import Fraction
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
@@ -73,8 +72,6 @@ from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, since
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["RULES", "BondRow", "service_bond"]
 
 _PAYMENTS: Final = {"IP": ActionKind.INTEREST, "PR": ActionKind.AMORTISATION, "MD": ActionKind.REDEMPTION}
 _TYPES: Final = ("PAM", "LAM", "NAM", "ANN", "LAX")
@@ -340,6 +337,3 @@ def action_for(books: Books, block: BlockContext, row: BondRow, calendar: Calend
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({ServiceBond: ServiceBondRule()})
-
-
-add_released_names(__name__)

@@ -8,7 +8,6 @@ from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.corporate_actions.positions import Booking
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Election
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import (
     INCOME_CAUSES,
@@ -17,6 +16,7 @@ from p2pledger.market.reading.causes import (
     action_text,
 )
 from p2pledger.market.rule import require_asset
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text

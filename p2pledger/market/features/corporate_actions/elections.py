@@ -23,13 +23,14 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     require_reorganisation,
 )
 from p2pledger.market.features.orders.reorganisation import follow_election, holds_on_election
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, move, require_movable
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect, ReorganisationKind
 from p2pledger.primitives.reasons import Reason

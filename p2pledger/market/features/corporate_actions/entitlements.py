@@ -23,7 +23,7 @@ from p2pledger.market.conditions.corporate_actions import (
     write_down,
 )
 from p2pledger.market.features.corporate_actions.payout import pay_out
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders, core_ratio, in_runs
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import debit_for_run, is_unguarded
@@ -32,6 +32,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import AnnounceAction, Rounding
+from p2pledger.primitives.market.buckets import Bucket
 
 READING_COST: Final = 2
 MOVING_COST: Final = 4

@@ -16,13 +16,14 @@ from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.conditions.omnibus import credit_customer
 from p2pledger.market.conditions.pools import add_income, keeper_of, redeem_pool
 from p2pledger.market.features.obligations.rows import DebtCause, owe
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.confidential import pooled_asset
 
 

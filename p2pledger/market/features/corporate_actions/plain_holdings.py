@@ -19,12 +19,13 @@ from p2pledger.market.features.corporate_actions.positions import (
     is_last_of_account,
     restatement,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.bulk_tasks import CoreRatio, MovedForHolders, core_ratio
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.move import debit_for_run, is_counted, is_unguarded, restate_for_run
 from p2pledger.market.rule import require_asset
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 
 

@@ -16,12 +16,13 @@ from p2pledger.market.conditions.reorganisations import Change, Credit
 from p2pledger.market.features.corporate_actions.reorganisation_rules import pay_in
 from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.orders.reorganisation import follow_position
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Encumbrance, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, restate
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 
 _FREE: Final = b"\0" + NOBODY

@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterator
 from itertools import takewhile
 from typing import Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.conditions.calendars import require_calendar
@@ -279,6 +278,3 @@ def hold_parked(books: Books, block: BlockContext, reference: bytes) -> None:
     row = require_action(books, reference, or_for_vote=True)
     books.put(RecordDay, timer_key(row.record_ms, reference), None)
     update_closure(books, block, row.terms.asset)
-
-
-add_released_names(__name__)

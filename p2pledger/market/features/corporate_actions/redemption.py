@@ -14,7 +14,6 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
@@ -27,8 +26,6 @@ from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
-
-__all__ = ["next_round_ms", "redeem_next"]
 
 _DELISTING_MS: Final = 600_000
 """The period after a redemption's record date in which the redemption is retried every minute.
@@ -79,6 +76,3 @@ def _from_customer(books: Books, block: BlockContext, asset: bytes, account: byt
         return 0
     reallocate(books, account, asset, customer, b"", share)
     return share
-
-
-add_released_names(__name__)

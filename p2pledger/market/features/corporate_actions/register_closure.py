@@ -64,7 +64,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_steps import (
     page_size,
 )
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, pauses_since, start_backlog
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, resume_postponed, schedule, schedule_resumption
 from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -74,6 +74,7 @@ from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
 
 _RETRY_MS: Final = 1_000

@@ -32,7 +32,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     require_reorganisation,
 )
 from p2pledger.market.features.settlement.fails.outages import resumes_after
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -42,6 +42,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason

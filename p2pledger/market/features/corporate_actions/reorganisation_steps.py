@@ -15,10 +15,11 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     put_reorganisation,
     require_reorganisation,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.rule import BlockContext, truncate_rule_name
 from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 
 PAGE: Final = 128
 _VOLUNTARY_SKIPS: Final = frozenset(

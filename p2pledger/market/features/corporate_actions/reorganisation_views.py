@@ -19,13 +19,14 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Step,
     election_id,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.frozen import frozen_amount
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.reorganisations import (

@@ -27,7 +27,6 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.conditions import permissions
@@ -112,19 +111,6 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = [
-    "RULES",
-    "announce",
-    "has_room",
-    "issuer_and_keeper",
-    "pay_holders",
-    "record_holders",
-    "require_issuer",
-    "require_redeemable",
-    "row_of",
-    "withdraw_drawn",
-]
 
 GRACE_MS: Final = 30 * DAY_MS
 """How long after the payment time an underfunded action waits for the issuer's money."""
@@ -635,6 +621,3 @@ def _end(
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {AnnounceAction: AnnounceActionRule(), WithdrawAction: WithdrawActionRule(), FundAction: FundActionRule()}
 )
-
-
-add_released_names(__name__)

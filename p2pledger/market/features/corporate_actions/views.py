@@ -37,8 +37,6 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["actions", "income", "lacking", "missing_text", "unpaid_actions"]
-
 
 def actions(read: Reading, fields: Fields) -> Actions:
     """The 1,000 corporate actions of an asset with the latest record dates."""

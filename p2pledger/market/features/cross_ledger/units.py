@@ -32,7 +32,7 @@ from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.settlement.market_claims import note_held_claims
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -42,6 +42,7 @@ from p2pledger.market.rule import BlockContext, require_account, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.credit import LimitKind
 

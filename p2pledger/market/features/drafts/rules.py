@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
@@ -46,18 +45,6 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, since
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = [
-    "KEPT_MS",
-    "MOST_OPEN",
-    "DraftRow",
-    "DraftStatus",
-    "drafts_of",
-    "expire_draft",
-    "rules",
-    "signed_before",
-    "signed_by",
-]
 
 MOST_OPEN: Final = 256
 """The limit on open drafts that one party has posted.
@@ -399,6 +386,3 @@ def rules(must_sign: _MustSign, observer: DraftObserver | None = None) -> Mappin
         DeclineDraft: DeclineDraftRule(observer),
         StampDraft: StampDraftRule(),
     }
-
-
-add_released_names(__name__)

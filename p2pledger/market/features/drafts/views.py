@@ -23,8 +23,6 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.display import escape_invisible
 
-__all__ = ["draft_tasks", "posted_draft", "posted_drafts"]
-
 _PAGE_BYTES: Final = 262_144
 _LINE_BYTES: Final = 1_024
 """The estimated size in bytes of one draft in a response, without its operations."""

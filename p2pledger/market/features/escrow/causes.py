@@ -6,12 +6,12 @@ from typing import Final
 
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.escrow.rules import EscrowRow
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import (
     ExecutedBlock,
     Explanation,
 )
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 
 

@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.holdings.buckets import Encumbrance, Spot
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 def check_encumbrances(catalogue: Catalogue, version: Readable) -> list[str]:

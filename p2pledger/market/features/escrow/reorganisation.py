@@ -8,10 +8,11 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus, give_back
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 
 
 def _follow(books: Books, block: BlockContext, change: Change, key: bytes, row: EscrowRow) -> None:

@@ -33,11 +33,9 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions import holders, permissions
-from p2pledger.market.conditions.calendars import DAY_MS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import name_of
@@ -57,8 +55,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, SchemaRecord, since
-
-__all__ = ["RULES", "EscrowRow", "EscrowStatus", "expire_escrow", "pass_on"]
+from p2pledger.primitives.text.dates import DAY_MS
 
 _RETRY_MS: Final = 3_600_000
 _BACKOFF: Final = 4
@@ -426,6 +423,3 @@ def _is_extended(books: Books, block: BlockContext, identifier: bytes, row: Escr
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {OpenEscrow: OpenEscrowRule(), FulfilEscrow: FulfilEscrowRule(), ReturnEscrow: ReturnEscrowRule()}
 )
-
-
-add_released_names(__name__)

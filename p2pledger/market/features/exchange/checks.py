@@ -16,15 +16,16 @@ from p2pledger.market.conditions.trades import (
 )
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.exchange.rows import BookRow, Trader, TradingOrder
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards
 from p2pledger.market.rule import BlockContext, Refused, require_asset
-from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.prices import price_text
 
 

@@ -25,9 +25,9 @@ from p2pledger.market.features.exchange.rows import (
     open_order,
     require_book,
 )
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, TradingOrderStatus
 from p2pledger.primitives.responses.executions import ExecutionEntry, ExecutionKind, Liquidity
 

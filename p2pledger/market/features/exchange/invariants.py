@@ -24,8 +24,9 @@ from p2pledger.market.features.exchange.rows import (
     symbol_key,
     ticker_of,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import Due, DueKind, Parked, Postponed, is_scheduled
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce
 
 

@@ -48,7 +48,7 @@ from p2pledger.market.features.exchange.rows import (
     side_key,
     ticker_of,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -56,6 +56,7 @@ from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import (
     CancelTradingOrder,
     EnterTradingOrder,

@@ -12,7 +12,8 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.membership import acting_for, is_expelled
-from p2pledger.market.conditions.orders import OrderOver, OrderRow
+from p2pledger.market.conditions.order_effects import OrderOver
+from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.features.exchange import auction_price, uncrossing
 from p2pledger.market.features.exchange.checks import require_tradable
 from p2pledger.market.features.exchange.matching import OrderBook

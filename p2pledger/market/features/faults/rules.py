@@ -13,8 +13,8 @@ from p2pledger.market.holdings.backlog import start_backlog
 from p2pledger.market.holdings.due import DueItem, Parked, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.faults import CancelTask, RetryTask
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 
 
 def _require_parked(books: Books, task: bytes) -> Parked:

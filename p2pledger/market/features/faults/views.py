@@ -11,9 +11,9 @@ from p2pledger.market.holdings.due import DueItem, Parked, ParkedFor
 from p2pledger.market.reading.access import PAGE, Reading, optional
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.faults import TASK_BYTES
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.responses.faults import ParkedLine, ParkedTasks
 from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.schema.properties import Role
 
 
 def parked_tasks(read: Reading, fields: Fields) -> ParkedTasks:

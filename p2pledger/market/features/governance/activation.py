@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD, approving_weight
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rules_in_force import RulesRow
@@ -51,6 +50,3 @@ class ActivateRulesRule:
     def apply(self, books: Books, operation: ActivateRules, block: BlockContext) -> None:
         """Record the approved activation in the table RULES."""
         books.put(RulesRow, operation.version.to_bytes(4, "big"), RulesRow(operation.epoch))
-
-
-add_released_names(__name__)

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import astuple
 from typing import Any, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rules_in_force import RulesRow
@@ -46,14 +45,13 @@ from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, Change, Question
 from p2pledger.primitives.market.definitions import find_malformed_entry, is_well_formed
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import Effect, Role, SetPermission
+from p2pledger.primitives.market.parties import Effect, SetPermission
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
 from p2pledger.primitives.schema.amendments import is_guarded
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["decoded", "make_changes", "questions_of", "try_changes"]
 
 _LONGEST_TERM_MS: Final = 366 * DAY_MS
 _MOST_BYLAWS: Final = 64
@@ -305,6 +303,3 @@ def _cancel(books: Books, block: BlockContext, number: int) -> None:
         raise Refused(Reason.PROPOSAL_CLOSED, f"proposal {number} is {row.line.status}")
     line = replace(row.line, status=ProposalStatus.WITHDRAWN, why="cancelled by a vote", decided_height=block.height)
     put_proposal(books, replace(row, line=line))
-
-
-add_released_names(__name__)

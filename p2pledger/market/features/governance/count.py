@@ -15,8 +15,6 @@ from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, Defau
 from p2pledger.primitives.market.governance import NO_CHANGE
 from p2pledger.primitives.responses.governance import ProposalStatus, VoterLine
 
-__all__ = ["Preferences", "Verdict", "condorcet_cycle", "preferences_of", "schulze_winners", "verdict_of"]
-
 Preferences: TypeAlias = tuple[tuple[int, ...], ...]
 """``[a][b]``: the weight that prefers option a to option b."""
 

@@ -22,9 +22,9 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import NameSuccessor, OpenRegister
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import register_code
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 
 MAX_REGISTERS: Final = 1_024
 """The limit on registers, the same as in a genesis."""

@@ -30,21 +30,11 @@ from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import Role, RoleNumber
+from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "admit_member",
-    "admit_reader",
-    "drop_reader",
-    "require_member",
-    "require_regulator",
-    "role_names",
-    "set_expelled",
-    "set_roles",
-]
+from p2pledger.primitives.schema.properties import Role
 
 PARTY_PAGE: Final = 512
 _MOST_ADMITTED: Final = 1_024

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import KEYS, parameters_by_name
 from p2pledger.engine.ledger.tables import ParameterRow
@@ -38,6 +37,3 @@ def _voters_can_pay(books: Books, block: BlockContext, fee: int) -> bool:
     poor = [voter for voter in voters if books.native_balance(voter.account) < _OPERATIONS_AFFORDED * fee]
     by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)
     return by_seats and 3 * sum(voter.stake for voter in poor) < max(1, sum(voter.stake for voter in voters))
-
-
-add_released_names(__name__)

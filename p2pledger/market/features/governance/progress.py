@@ -15,7 +15,6 @@ from contextlib import suppress
 from itertools import islice, takewhile
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Table
@@ -44,8 +43,6 @@ from p2pledger.primitives.market.changes import Change, Question, SeatValidator
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
-
-__all__ = ["advance_proposals", "count_votes", "require_powers", "wake"]
 
 _MOST_STEPS: Final = 8
 """The limit on timers of each kind that one block serves. The others follow in the next block."""
@@ -221,6 +218,3 @@ def enact(books: Books, block: BlockContext, row: ProposalRow) -> None:
     else:
         line = replace(row.line, status=ProposalStatus.ENACTED, enacted_height=block.height, effective_height=effective)
     put_proposal(books, replace(row, line=line))
-
-
-add_released_names(__name__)

@@ -14,25 +14,6 @@ from p2pledger.primitives.market.governance import Option
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus, VoterLine
 from p2pledger.primitives.schema.forms import since
 
-__all__ = [
-    "BylawRow",
-    "HeightRow",
-    "NumberRow",
-    "OperatorRow",
-    "OptionsRow",
-    "PendingRow",
-    "ProposalRow",
-    "TimerRow",
-    "VotingRuleRow",
-    "counted_voters",
-    "eight",
-    "operator_at",
-    "proposal_numbered",
-    "proposal_of",
-    "put_proposal",
-    "voting_rule",
-]
-
 
 class _Row(PartRow):
     __slots__ = ()

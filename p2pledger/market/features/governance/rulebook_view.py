@@ -21,12 +21,10 @@ from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.market.changes import Question
 from p2pledger.primitives.market.definitions import is_well_formed, read_definitions
 from p2pledger.primitives.market.governance import Propose
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.responses.governance import Rulebook, RuleLine
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.dates import time_text
-
-__all__ = ["rulebook"]
 
 
 def rulebook(read: Reading, fields: Fields) -> Rulebook:

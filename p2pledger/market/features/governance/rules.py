@@ -34,8 +34,6 @@ from p2pledger.primitives.responses.governance import ProposalLine, ProposalStat
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import time_text
 
-__all__ = ["RULES"]
-
 _MOST_PENDING: Final = 8
 """The most pending proposals of one proposer. There is no network-wide limit, because one member could exhaust it."""
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.membership import is_expelled, require_unexpelled
@@ -20,8 +19,6 @@ from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import VoterLine
 from p2pledger.primitives.schema.amendments import encode_terms, is_guarded, with_guard
-
-__all__ = ["Seats", "voter_of", "voters_of"]
 
 _MOST_SEATS: Final = 1_024
 _MAX_REPLACEMENTS: Final = 256
@@ -154,6 +151,3 @@ class Seats:
     def _require_simplex(self) -> None:
         if self._block.spec.engine != "simplex":
             raise Refused(Reason.WRONG_ENGINE, "only simplex changes its validators by vote")
-
-
-add_released_names(__name__)

@@ -20,8 +20,6 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, ProposalStatus
 from p2pledger.primitives.responses.views import TaskLine
 
-__all__ = ["proposal", "proposals", "vote_tasks"]
-
 
 def proposals(read: Reading, fields: Fields) -> Proposals:
     """Proposals and decrees after a number."""

@@ -37,12 +37,10 @@ from p2pledger.primitives.market.instruments import (
     is_valid_mic,
 )
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["RULES"]
+from p2pledger.primitives.schema.properties import Role
 
 
 class DescribeRule:

@@ -26,8 +26,6 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
 
-__all__ = ["RULES", "Statement", "statement_key", "statements_of"]
-
 _DAY_MS: Final = 86_400_000
 
 

@@ -18,8 +18,6 @@ from p2pledger.primitives.responses.views import BreakLine, Breaks
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 
-__all__ = ["break_text", "breaks", "breaks_of"]
-
 
 def breaks(read: Reading, fields: Fields) -> Breaks:
     """The newest 1,000 breaks: those that are open, or all, of one mirror or of all."""

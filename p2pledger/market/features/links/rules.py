@@ -52,17 +52,6 @@ from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, since
 
-__all__ = [
-    "RULES",
-    "Crossing",
-    "Link",
-    "RegisterLine",
-    "check_registers",
-    "link_key",
-    "links_of",
-    "register_lines",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class Link(TableRow):

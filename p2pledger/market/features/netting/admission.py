@@ -14,7 +14,6 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.calendars import require_calendar
@@ -56,7 +55,7 @@ from p2pledger.market.features.settlement.settling import (
     settle_due,
     settle_instruction,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, postpone
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -64,10 +63,9 @@ from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["as_locked", "enter", "gather", "is_nettable", "settle_against_cap", "withdraw_promises"]
 
 _NOT_NETTED: Final = STOPPED | int(AssetFlag.MATURED | AssetFlag.ORDERED | AssetFlag.RESTRICTED)
 _COUNTED: Final = int(AssetFlag.HOLDERS)
@@ -351,6 +349,3 @@ def _deliver(books: Books, block: BlockContext, trade: Trade, money: bytes) -> N
             move(books, block, Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=is_outturn))
         except Refused as refusal:
             raise LegRefused(refusal, number, require_asset(books, leg.asset).kind) from None
-
-
-add_released_names(__name__)

@@ -25,14 +25,13 @@ from itertools import groupby, islice
 from types import MappingProxyType
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import RecordDay, require_action
 from p2pledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
 from p2pledger.market.conditions.omnibus import in_proportion
 from p2pledger.market.conditions.reorganisations import conversions
-from p2pledger.market.features.netting.admission import as_locked, gather, settle_against_cap, withdraw_promises
+from p2pledger.market.features.netting.admission import gather, settle_against_cap, withdraw_promises
 from p2pledger.market.features.netting.caps import attempt_with_credit
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, DeferredCharges, Entry, Net, Phase, cycle_id
@@ -55,7 +54,7 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling import fail_after_part, mark_final, settle_due
+from p2pledger.market.features.settlement.settling import as_locked, fail_after_part, mark_final, settle_due
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, Postponed, schedule
@@ -68,9 +67,6 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["begin_closing", "close_cycle", "close_out_member", "pay_out_before_record_days", "settle_or_net"]
-
 
 _RETRY_MS: Final = 60_000
 _MAX_POSTPONED: Final = 128
@@ -406,6 +402,3 @@ _PHASES: Final[Mapping[Phase, Callable[[Cycle], None]]] = MappingProxyType(
         Phase.CONFIRMING: _confirm,
     }
 )
-
-
-add_released_names(__name__)

@@ -13,7 +13,6 @@ from functools import partial
 from math import ceil
 from typing import Annotated, ClassVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import holders
@@ -38,8 +37,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.rates import NO_RATE
-
-__all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "order_on_cover", "share_cover"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,6 +289,3 @@ def end_membership(
         )
     books.put(Member, Member.key(market.id, account), None)
     books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members - 1))
-
-
-add_released_names(__name__)

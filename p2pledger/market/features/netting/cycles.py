@@ -14,7 +14,6 @@ from enum import IntEnum
 from itertools import islice
 from typing import Annotated, ClassVar, Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
@@ -40,24 +39,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.schema.forms import since
-
-__all__ = [
-    "PIECE",
-    "STOPPED",
-    "Brings",
-    "Cycle",
-    "CycleRow",
-    "Entry",
-    "Gives",
-    "Net",
-    "Phase",
-    "Short",
-    "available",
-    "cycle_id",
-    "effect_of",
-    "piece_of",
-    "rank_of",
-]
 
 RowT = TypeVar("RowT", bound=PartRow)
 
@@ -455,6 +436,3 @@ class Cycle:
 def _hashed(position: bytes) -> bytes:
     """Return a 24-byte hash of a position. A key has no room for both a whole position and a rank."""
     return tagged_hash(OBJECT_TAG, position)[:24]
-
-
-add_released_names(__name__)

@@ -16,7 +16,6 @@ from fractions import Fraction
 from itertools import islice
 from typing import Annotated, ClassVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import calendar_key
@@ -57,8 +56,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.forms import since
-
-__all__ = ["CLOSED_OUT", "DefaultRow", "advance_default", "close_out", "default_id", "require_default", "waiting_trade"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +209,3 @@ def _carry_balances(books: Books, block: BlockContext, market: MarketRow, accoun
         elif debt.balance > 0 or not has_defaulted(books, market, other):
             carry(books, block, market, account, other, debt.balance)
     return is_owing
-
-
-add_released_names(__name__)

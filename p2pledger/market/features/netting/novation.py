@@ -24,7 +24,6 @@ from p2pledger.market.features.settlement.credit.usage import pass_credit
 from p2pledger.market.features.settlement.fails.parts import pass_consent
 from p2pledger.market.features.settlement.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
 from p2pledger.market.features.settlement.rows import (
-    NOVATED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -43,8 +42,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.market.netting import SetNetting
 from p2pledger.primitives.names import AssetKind, object_id
-
-__all__ = ["MOST_NETTED_LEGS", "NOVATED", "Trade", "is_among_members", "is_guaranteed", "novate", "side_id"]
+from p2pledger.primitives.responses.matching import NOVATED
 
 MOST_NETTED_LEGS: Final = 32
 """The most legs of a netted instruction. One with more settles gross."""

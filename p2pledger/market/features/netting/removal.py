@@ -30,8 +30,6 @@ from p2pledger.market.features.settlement.rows import legs_of, require_instructi
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
-__all__ = ["remove", "restore"]
-
 _MOST_EXACT: Final = 12
 _TRIES: Final = 24
 _STEPS_PER_COST: Final = 8

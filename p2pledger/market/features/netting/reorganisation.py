@@ -26,9 +26,10 @@ from p2pledger.market.features.netting.guarantees import (
 from p2pledger.market.features.netting.novation import Trade
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import Eligible
 
 

@@ -15,6 +15,7 @@ from p2pledger.market.conditions.markets import (
     MOST_MEMBERS,
     MarketRow,
     Member,
+    default_id,
     market_of,
     member_of,
     next_cycle_ms,
@@ -27,7 +28,7 @@ from p2pledger.market.features.netting.closing import begin_closing
 from p2pledger.market.features.netting.cover import Debt, Prices, cover_of, end_membership, order_on_cover
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, cycle_id
 from p2pledger.market.features.netting.debts import has_unpaid_claims
-from p2pledger.market.features.netting.defaults import DefaultRow, default_id
+from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import exposure_to, has_sides, review_sides
 from p2pledger.market.features.netting.penalties import has_uncounted_penalties, penalties_to_central
 from p2pledger.market.features.settlement.rows import Moment
@@ -52,8 +53,6 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_text
-
-__all__ = ["RULES"]
 
 
 def _require(holds: object, rule: str) -> None:

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import (
     MarketRow,
     Member,
+    default_id,
     market_of,
     member_of,
     next_cycle_ms,
@@ -26,7 +26,7 @@ from p2pledger.market.features.netting.admission import enter, is_nettable
 from p2pledger.market.features.netting.cover import Debt, Prices
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
 from p2pledger.market.features.netting.debts import collected, open_gain
-from p2pledger.market.features.netting.defaults import DefaultRow, default_id, waiting_trade
+from p2pledger.market.features.netting.defaults import DefaultRow, waiting_trade
 from p2pledger.market.features.netting.guarantees import exposure_to
 from p2pledger.market.features.netting.records import entries_of, nets_of
 from p2pledger.market.features.settlement.indexes import queued_instructions
@@ -58,11 +58,6 @@ from p2pledger.primitives.responses.pages import LossesPage
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.rates import rate_text
-
-__all__ = ["cycle_legs", "cycle_nets", "losses", "losses_page", "netting", "netting_tasks", "party_legs"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 _MOST_CYCLES: Final = 200
 _MOST_NETS: Final = 5_000

@@ -15,9 +15,9 @@ from p2pledger.market.features.obligations.invariants import check_obligations
 from p2pledger.market.features.obligations.reorganisation import FOLLOWERS
 from p2pledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo
 from p2pledger.market.features.obligations.rules import RULES
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import Account, Blob
 
 OBLIGATIONS: Final = Feature(

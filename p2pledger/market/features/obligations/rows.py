@@ -23,7 +23,7 @@ from p2pledger.market.conditions.debts import DOMAIN, Collection, Payable, colle
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.reorganisations import old_units_until_ms
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
 from p2pledger.market.rule import BlockContext, require_asset
@@ -32,6 +32,7 @@ from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import since

@@ -29,9 +29,9 @@ from p2pledger.market.rule import (
 )
 from p2pledger.primitives.market.allotment import RATE_TICK, bidder_cap
 from p2pledger.primitives.market.offerings import BidRate, Method, OpenCampaign, OpenOffering, Subscribe
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.rates import NO_RATE
 

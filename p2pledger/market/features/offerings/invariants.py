@@ -23,8 +23,9 @@ from p2pledger.market.features.offerings.rows import (
     subscription_of,
     subscriptions,
 )
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import is_scheduled
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import Verdict
 
 

@@ -9,7 +9,8 @@ from typing import Final
 
 from p2pledger.market.conditions import claims, permissions
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.conditions.orders import OrderRow, orders_over, rows_over
+from p2pledger.market.conditions.order_effects import rows_over
+from p2pledger.market.conditions.orders import OrderRow, orders_over
 from p2pledger.market.conditions.parties import customer_of, has_role
 from p2pledger.market.features.offerings.admission import require_outsider
 from p2pledger.market.features.offerings.rows import (

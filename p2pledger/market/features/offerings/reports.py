@@ -20,11 +20,11 @@ from p2pledger.market.features.offerings.rows import (
     subscriptions,
 )
 from p2pledger.market.features.offerings.views import participations
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.market.reading.days import calendar_of
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.offerings import Verdict
 from p2pledger.primitives.names import asset_text

@@ -21,7 +21,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import debts
 from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.retired import missing
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import stopped_ms
@@ -29,6 +29,7 @@ from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering, Verdict
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import SchemaRecord, since

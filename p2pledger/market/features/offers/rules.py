@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions import permissions
@@ -32,7 +31,7 @@ from p2pledger.market.conditions.trades import (
     sale_legs,
 )
 from p2pledger.market.features.offers.ended import EndedOffer, remember_terms, require_same_terms
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -47,13 +46,12 @@ from p2pledger.market.rule import (
 )
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, since
-
-__all__ = ["RULES", "OfferRow", "end_offer", "expire_offer", "withdraw_for_order"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -276,6 +274,3 @@ def expire_offer(books: Books, block: BlockContext, reference: bytes) -> int:
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {PlaceOffer: PlaceOfferRule(), TakeOffer: TakeOfferRule(), WithdrawOffer: WithdrawOfferRule()}
 )
-
-
-add_released_names(__name__)

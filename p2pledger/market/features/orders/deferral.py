@@ -16,7 +16,8 @@ from typing import ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.late_seizures import is_spun_off_by
-from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, change_over, over_key
+from p2pledger.market.conditions.order_effects import EVERYTHING, OrderOver
+from p2pledger.market.conditions.orders import OrderRow, change_over, over_key
 from p2pledger.market.conditions.reorganisations import Change, outturn_since
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.orders.seizure import holdings_in

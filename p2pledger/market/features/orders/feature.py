@@ -7,7 +7,8 @@ from typing import Final
 
 from p2pledger.market.conditions.late_seizures import LateSeizures
 from p2pledger.market.conditions.omnibus import Seizing
-from p2pledger.market.conditions.orders import NativeFreeze, OrderOver, OrderRow
+from p2pledger.market.conditions.order_effects import OrderOver
+from p2pledger.market.conditions.orders import NativeFreeze, OrderRow
 from p2pledger.market.feature import (
     Catalogue,
     Feature,

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver, OrderRow, OrderStatus
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, OrderOver
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.reading.asset_indexes import by_asset
 from p2pledger.market.reading.indexes import EVERYBODY, Index
 

@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import NOBODY, Account, Asset, Table
-from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver, OrderRow, OrderStatus, name_of
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, OrderOver
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of
 from p2pledger.market.conditions.parties import PartyAccount, beneficial_owner_of, finished_prefix, holder_of
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.primitives.market.buckets import Bucket
-
-__all__ = ["check_orders"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 
 def check_orders(version: Readable) -> list[str]:

@@ -15,7 +15,8 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Lock
 from p2pledger.market.conditions.custody import beneficiaries_of
-from p2pledger.market.conditions.orders import OrderOver, OrderRow, spots_of
+from p2pledger.market.conditions.order_effects import OrderOver
+from p2pledger.market.conditions.orders import OrderRow, spots_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Encumbrance, Spot
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate

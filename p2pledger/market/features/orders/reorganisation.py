@@ -28,26 +28,19 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, PartRow, Table
 from p2pledger.market.conditions.held import holds_on
-from p2pledger.market.conditions.orders import (
-    EVERYTHING,
-    Attachment,
-    OrderOver,
-    OrderRow,
-    change_over,
-    name_of,
-    over_key,
-    rows_over,
-)
+from p2pledger.market.conditions.order_effects import EVERYTHING, Attachment, OrderOver, rows_over
+from p2pledger.market.conditions.orders import OrderRow, change_over, name_of, over_key
 from p2pledger.market.conditions.parties import owned_accounts
 from p2pledger.market.conditions.reorganisations import Change, Credit, scope_of
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.orders.deferral import DeferredOrder, leaves_outturns
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 

@@ -7,7 +7,8 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY
-from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of, orders_over, rows_over
+from p2pledger.market.conditions.order_effects import rows_over
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of, orders_over
 from p2pledger.market.conditions.parties import accounts_of, beneficial_party_of, holder_of
 from p2pledger.market.features.orders.indexes import APPEALED_ORDERS, ORDERS_NAMING
 from p2pledger.market.features.orders.rules import MAX_APPEALS

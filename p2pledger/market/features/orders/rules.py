@@ -7,22 +7,18 @@ seizes.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.held import parts_to_hold
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, OrderOver
 from p2pledger.market.conditions.orders import (
-    EVERY_ASSET,
-    EVERYTHING,
     MAX_ACCOUNTS_TOGETHER,
     AppealRow,
     NativeFreeze,
-    OrderOver,
     OrderRow,
     OrderStatus,
     accounts_under,
@@ -63,13 +59,8 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Appeal, Order, Power
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["expire_order"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+from p2pledger.primitives.schema.properties import Role
 
 _MOST_SPREAD: Final = 512
 """The maximum number of holdings in a freeze that does not catch later credits."""
@@ -473,6 +464,3 @@ def expire_order(books: Books, block: BlockContext, reference: bytes) -> int:
     is_wide = order.party and not order.account and block.has(Gate.BOUNDED_ORDERS)
     accounts = sum(1 for _ in accounts_of(books, order.party)) if is_wide else 0
     return max(1, len(order.over)) + accounts // _ACCOUNTS_A_UNIT
-
-
-add_released_names(__name__)

@@ -23,10 +23,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice, product
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.custody import beneficiaries_of
@@ -38,13 +36,10 @@ from p2pledger.market.conditions.late_seizures import (
     seizures_in,
 )
 from p2pledger.market.conditions.omnibus import in_proportion, require_no_seizure
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, Attachment, OrderOver
 from p2pledger.market.conditions.order_guard import catchable
 from p2pledger.market.conditions.orders import (
-    EVERY_ASSET,
-    EVERYTHING,
-    Attachment,
     Effect,
-    OrderOver,
     OrderRow,
     OrderStatus,
     accounts_under,
@@ -71,11 +66,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["holdings_in", "subject_of", "take_free"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 _MOST_LOOKS: Final = 65_536
 """The limit on holdings that one order examines: accounts times assets."""
@@ -285,6 +275,3 @@ def _catch(books: Books, block: BlockContext, identifier: bytes, order: OrderRow
     over = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
     more = replace(over, all_take=left) if all_accounts else replace(over, takes=left)
     change_over(books, block, identifier, subject, asset, more)
-
-
-add_released_names(__name__)

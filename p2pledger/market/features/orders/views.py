@@ -7,7 +7,8 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.orders import OrderOver, OrderRow, name_of
+from p2pledger.market.conditions.order_effects import OrderOver
+from p2pledger.market.conditions.orders import OrderRow, name_of
 from p2pledger.market.conditions.parties import holder_of, party_of
 from p2pledger.market.features.orders.indexes import ORDERS_NAMING, RELEASES
 from p2pledger.market.holdings import queries
@@ -21,8 +22,6 @@ from p2pledger.primitives.responses.frozen import MAX_ACCOUNTS, FrozenLine, Froz
 from p2pledger.primitives.responses.views import Decision, OrderLine, OrderList, OrderRecord, OrderRecords, WeighedLine
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.schema.forms import ListOf, operation_name
-
-__all__ = ["explain", "order_records", "orders", "party_orders"]
 
 ACCOUNTS: Final = ListOf("accounts", Account("account"), 1, MAX_ACCOUNTS)
 

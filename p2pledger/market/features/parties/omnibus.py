@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Party
-from p2pledger.market.conditions import holders, instruments, orders, permissions
+from p2pledger.market.conditions import holders, instruments, permissions
 from p2pledger.market.conditions.custody import (
     allocated,
     is_omnibus,
 )
 from p2pledger.market.conditions.omnibus import HOUSE_RULE, reallocate, require_no_seizure, require_unordered
-from p2pledger.market.conditions.order_effects import is_omnibus_frozen
+from p2pledger.market.conditions.order_effects import EVERYTHING, is_omnibus_frozen, rows_over
 from p2pledger.market.conditions.parties import Owner, holder_of, sub_account_of
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.features.parties.sub_accounts import ensure_sub_account, segregate_if_free
@@ -98,8 +98,8 @@ class AllocateRule:
 
 def _counts_credits(books: Books, asset: bytes, party: bytes) -> bool:
     """Return whether a regulatory order seizes a party's later credits of an asset, or holds a quantity of them."""
-    rows = orders.rows_over(books, asset, party)
-    return any(row.all_take or 0 < row.all_hold < orders.EVERYTHING for *_, row in rows)
+    rows = rows_over(books, asset, party)
+    return any(row.all_take or 0 < row.all_hold < EVERYTHING for *_, row in rows)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({Allocate: AllocateRule()})

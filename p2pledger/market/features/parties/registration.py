@@ -40,7 +40,6 @@ from p2pledger.primitives.market.parties import (
     AccountKind,
     RegisterAccount,
     RegisterParty,
-    Role,
     RoleNumber,
     Tier,
     is_valid_country,
@@ -48,8 +47,7 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["GRANTED_BY_DEPOSITORIES", "RULES", "require_fitting"]
+from p2pledger.primitives.schema.properties import Role
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
 """The roles that a depository may grant and revoke. The others are offices, granted by an operator or by a vote."""

@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.tables import NOBODY, Account, Party, Table
 from p2pledger.market.conditions import orders, permissions
 from p2pledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.market.conditions.omnibus import reallocate, require_unordered, schedule_segregation
+from p2pledger.market.conditions.order_effects import rows_over
 from p2pledger.market.conditions.parties import (
     Owner,
     SubAccount,
@@ -154,7 +155,7 @@ def _segregate(books: Books, block: BlockContext, omnibus: bytes, asset: bytes, 
 
 def segregate_if_free(books: Books, block: BlockContext, omnibus: bytes, asset: bytes, customer: bytes) -> bool:
     """Move a share into its sub-account, unless it would escape a regulatory order. Return whether it moved."""
-    is_held = any(row.holds for *_, row in orders.rows_over(books, asset, customer))
+    is_held = any(row.holds for *_, row in rows_over(books, asset, customer))
     if is_held or not allocated(books, omnibus, asset, customer):
         return False
     mark = books.savepoint()

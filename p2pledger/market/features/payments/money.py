@@ -30,10 +30,10 @@ from p2pledger.primitives.market.money import (
     Quarantine,
     SetPaymentPolicy,
 )
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.properties import Role
 
 
 class AuthoriseMoneyRule:

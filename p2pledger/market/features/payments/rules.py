@@ -29,13 +29,12 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Any, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.money import Money, note_paid_out, require_money
 from p2pledger.market.conditions.retired import missing, require_not_retired
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
@@ -43,27 +42,12 @@ from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.money import CancelPayment, MoneyKind, PayAcross, ReleasePayment
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = [
-    "DAY_MS",
-    "FIRST_RETRY_MS",
-    "MOST_AT_ONCE",
-    "MOST_RETRY_MS",
-    "RULES",
-    "Payment",
-    "PaymentStatus",
-    "Waiting",
-    "cancel_for_order",
-    "queue_of",
-    "retry_payment",
-    "waiting_amount",
-    "waiting_key",
-]
 
 DAY_MS: Final = 86_400_000
 """How long a payment without its own expiry may wait."""
@@ -432,6 +416,3 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     }
 )
 """The rules of payments between banks."""
-
-
-add_released_names(__name__)

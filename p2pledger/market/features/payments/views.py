@@ -14,8 +14,6 @@ from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.views import CurrencyLine, MoneyLine, MoneySupply
 
-__all__ = ["BankLine", "SupplyOfMoney", "money_supply", "supply_of_money"]
-
 
 @dataclass(frozen=True, slots=True)
 class BankLine:

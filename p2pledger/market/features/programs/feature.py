@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.feature import Feature, MovementCauses, NotApplicable, View
 from p2pledger.market.features.programs import lifecycle, trials, views
 from p2pledger.market.features.programs.host import ProgramPayment
@@ -13,7 +14,6 @@ from p2pledger.market.features.programs.rows import (
     Failing,
     FileRow,
     LastAdmitted,
-    ProgramRow,
     Quota,
     Slot,
     Waiting,

@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.books import Books, Savepoint
 from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.held import disposable
-from p2pledger.market.conditions.programs import require_no_program
+from p2pledger.market.conditions.programs import ProgramRow, require_no_program
 from p2pledger.market.conditions.published import CutOff, Published, PublishedValue, assets_named, first_voiding
 from p2pledger.market.conditions.quotes import Quotes, currency_of
 from p2pledger.market.conditions.reorganisations import Involved, lineage, outturn_since
@@ -25,7 +25,6 @@ from p2pledger.market.features.programs.alarms import outage_of, set_wake_up, wa
 from p2pledger.market.features.programs.rows import (
     File,
     FileRow,
-    ProgramRow,
     Slot,
     Waiting,
     WakeUp,

@@ -7,19 +7,9 @@ from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.parties import party_of
-from p2pledger.market.conditions.programs import is_program
+from p2pledger.market.conditions.programs import ProgramRow, is_program
 from p2pledger.market.features.programs.alarms import waiting_key
-from p2pledger.market.features.programs.rows import (
-    Failing,
-    File,
-    FileRow,
-    ProgramRow,
-    Quota,
-    Slot,
-    Waiting,
-    WakeUp,
-    file_key,
-)
+from p2pledger.market.features.programs.rows import Failing, File, FileRow, Quota, Slot, Waiting, WakeUp, file_key
 from p2pledger.market.holdings.due import DueKind, is_scheduled
 from p2pledger.market.rule import require_account
 from p2pledger.primitives.policies import SUSPENDED_POLICY

@@ -13,6 +13,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.market.features.programs.alarms import outage_of, set_wake_up, waiting_key, wake_up_of
 from p2pledger.market.features.programs.host import Host
@@ -20,7 +21,6 @@ from p2pledger.market.features.programs.rows import (
     File,
     FileRow,
     LastAdmitted,
-    ProgramRow,
     Quota,
     Slot,
     Waiting,
@@ -31,8 +31,9 @@ from p2pledger.market.features.programs.rows import (
 from p2pledger.market.features.programs.running import CALL_GAS, RETURNED, run
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.parameters import WAKE_UP_GAS
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.programs import WAKE_UP_GAS, WakeProgram, address_of
+from p2pledger.primitives.market.programs import WakeProgram, address_of
 from p2pledger.primitives.responses.programs import ProgramRun
 from p2pledger.primitives.text.dates import DAY_MS
 

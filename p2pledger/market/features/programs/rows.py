@@ -7,7 +7,7 @@ from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.conditions.programs import ProgramRow as ProgramRow
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason

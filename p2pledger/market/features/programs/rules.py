@@ -20,6 +20,7 @@ from p2pledger.market.conditions.parties import (
     holder_of,
     require_party,
 )
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.features.programs.alarms import wake_up_of
 from p2pledger.market.features.programs.host import Host, ProgramPayment, accounts_at
 from p2pledger.market.features.programs.lifecycle import run_wake_up
@@ -28,7 +29,6 @@ from p2pledger.market.features.programs.rows import (
     Deployment,
     File,
     FileRow,
-    ProgramRow,
     Quota,
     deployment_of,
     file_key,

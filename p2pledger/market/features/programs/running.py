@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from p2pledger import core
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host, HostError
-from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot, file_key, require_program
+from p2pledger.market.features.programs.rows import File, FileRow, Slot, file_key, require_program
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

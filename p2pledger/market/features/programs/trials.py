@@ -25,11 +25,11 @@ from p2pledger.market.gas import GasBudget, Observer
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.rule import BlockContext, Refused, require_account
+from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.market.programs import (
     MAX_DATA_BYTES,
-    MAX_GAS,
     CallProgram,
     DeployProgram,
     RunningOperation,

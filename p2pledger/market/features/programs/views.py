@@ -13,18 +13,10 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.feature import Receivable
 from p2pledger.market.features.programs.alarms import wake_up_of
-from p2pledger.market.features.programs.rows import (
-    Failing,
-    File,
-    FileRow,
-    ProgramRow,
-    Slot,
-    deployment_of,
-    file_key,
-    program_of,
-)
+from p2pledger.market.features.programs.rows import Failing, File, FileRow, Slot, deployment_of, file_key, program_of
 from p2pledger.market.holdings import queries as holding_queries
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional

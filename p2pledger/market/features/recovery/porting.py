@@ -22,20 +22,19 @@ from p2pledger.market.features.exchange.rows import open_order
 from p2pledger.market.features.offers.rules import OfferRow, end_offer
 from p2pledger.market.features.parties.registration import require_fitting
 from p2pledger.market.features.recovery.rules import hand_over
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, encumbrances_of
+from p2pledger.market.holdings.buckets import FREE_SPOT, encumbrances_of
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK, SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.governance import PortAccount, PortHolding
 from p2pledger.primitives.market.offers import WithdrawOffer
 from p2pledger.primitives.market.parties import Allocate, RegisterAccount
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["RULES"]
 
 MAX_WITHDRAWN: Final = 32
 """The most offers and trading orders that one porting ends. A customer with more ports again."""

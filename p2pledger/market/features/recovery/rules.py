@@ -21,7 +21,6 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Any, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -36,24 +35,11 @@ from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import SUSPENDED_POLICY, Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = [
-    "RULES",
-    "GuardiansChange",
-    "GuardiansRow",
-    "RecoveryRow",
-    "RecoveryStatus",
-    "change_guardians",
-    "complete_recovery",
-    "guardians_of",
-    "hand_over",
-    "pending_recovery",
-]
+from p2pledger.primitives.schema.properties import Role
 
 _HOUR_MS: Final = 3_600_000
 
@@ -353,6 +339,3 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         CancelRecovery: CancelRecoveryRule(),
     }
 )
-
-
-add_released_names(__name__)

@@ -25,8 +25,6 @@ from p2pledger.primitives.responses.keys import (
 )
 from p2pledger.primitives.responses.views import TaskLine
 
-__all__ = ["recovery", "recovery_tasks"]
-
 MAX_SEARCHED_KEYS: Final = 1_024
 MAX_SIGNATURES: Final = 2
 _SCANNED_ACCOUNTS: Final = 20_000

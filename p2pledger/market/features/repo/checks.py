@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.calendars import CalendarRow
@@ -36,17 +35,6 @@ from p2pledger.primitives.market.repos import (
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.amounts import amount_text
-
-__all__ = [
-    "require",
-    "require_covered",
-    "require_day",
-    "require_eligible",
-    "require_in_force",
-    "require_unordered",
-    "require_unordered_side",
-    "require_unused",
-]
 
 _MOST_DAYS_AHEAD: Final = 36_525
 
@@ -127,6 +115,3 @@ def check_repo(books: Books, block: BlockContext, row: RepoRow, before: RepoRow 
     earlier = {leg.asset: leg.amount for leg in opening_legs(before)} if before else {}
     added = [leg._replace(amount=max(0, leg.amount - earlier.get(leg.asset, 0))) for leg in opening_legs(row)]
     check_trade(books, block, Trade(added, {}, Funding.PREFUNDED if row.is_running else Funding.ON_CREDIT))
-
-
-add_released_names(__name__)

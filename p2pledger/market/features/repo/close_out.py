@@ -51,7 +51,7 @@ from p2pledger.market.features.repo.rows import (
     require_agreement,
     split,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import (
@@ -64,6 +64,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
     CloseOutRepos,
@@ -72,8 +73,6 @@ from p2pledger.primitives.market.repos import (
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import BILLION, NO_RATE, rate_text
-
-__all__ = ["RULES"]
 
 _PRICE: Final = re.compile(r"[0-9]+(\.[0-9]+)?")
 

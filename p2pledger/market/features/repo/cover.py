@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from fractions import Fraction
 from functools import cached_property
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.published import Published
@@ -21,7 +20,7 @@ from p2pledger.market.features.repo.rows import (
     debts_under,
     received_under,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.rule import (
     BlockContext,
     Refused,
@@ -30,13 +29,12 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.rates import NO_RATE
-
-__all__ = ["Pledge", "Prices", "margin_of", "net_debt", "pledges_of", "shortfall"]
 
 
 class Prices:
@@ -195,6 +193,3 @@ def margin_needed(prices: Prices, row: AgreementRow, repos: Sequence[RepoRow]) -
     if not prices.is_incomplete:
         return debtor, missing
     return (row.call.short[0], row.total) if row.called else (debtor, 0)
-
-
-add_released_names(__name__)

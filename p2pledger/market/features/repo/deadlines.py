@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.features.contracts.terms import RETRY_MS
@@ -14,8 +13,6 @@ from p2pledger.market.rule import (
     BlockContext,
 )
 from p2pledger.primitives.frozen_records import replace
-
-__all__ = ["delayed", "retry_ms"]
 
 
 def delayed(books: Books, block: BlockContext, agreement: bytes, before: Delay, failure: Delay) -> Delay:
@@ -40,6 +37,3 @@ def retry_ms(calendar: CalendarRow, block: BlockContext, delay: Delay) -> int:
     if time_ms > calendar.cut_off_ms(today):
         time_ms = max(block.time_ms + 1, calendar.opening_ms(calendar.business_day_from(today + 1)))
     return min(time_ms, delay.deadline_ms) if delay.deadline_ms > block.time_ms else time_ms
-
-
-add_released_names(__name__)

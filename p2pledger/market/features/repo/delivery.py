@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.contracts.lateness import is_at_fault
 from p2pledger.market.features.repo.rows import (
@@ -20,7 +19,7 @@ from p2pledger.market.features.repo.rows import (
     RepoRow,
     outturn_assets,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.market.rule import (
@@ -29,11 +28,10 @@ from p2pledger.market.rule import (
     require_asset,
 )
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["Delivery"]
 
 
 @dataclass(slots=True)
@@ -126,6 +124,3 @@ def _at_fault(books: Books, block: BlockContext, movement: Movement, refusal: Re
     if refusal.reason is Reason.INELIGIBLE:
         return movement.target
     return movement.source if is_at_fault(books, block, movement, refusal) else None
-
-
-add_released_names(__name__)

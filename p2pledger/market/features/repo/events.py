@@ -66,8 +66,6 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import NO_RATE
 
-__all__ = ["RULES"]
-
 
 def _sides(books: Books, identifier: bytes) -> Iterator[bytes]:
     row = require_repo(books, identifier)

@@ -15,7 +15,6 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -50,8 +49,6 @@ from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
     IncomeTo,
 )
-
-__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back"]
 
 _WHILE_PAYING_MS: Final = 60_000
 
@@ -188,6 +185,3 @@ def collect_debt(books: Books, block: BlockContext, reference: bytes) -> int:
         debt = replace(debt, delay=delayed(books, block, debt.agreement, debt.delay, failure))
     put_debt(books, debt, retry_ms(calendar, block, debt.delay))
     return 2
-
-
-add_released_names(__name__)

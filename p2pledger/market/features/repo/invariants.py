@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.reorganisations import converting_among
 from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow, RepoUnder
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, is_scheduled
+from p2pledger.primitives.market.buckets import Bucket
 
 
 def check_repos(state: Readable) -> Iterator[str]:

@@ -16,7 +16,6 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.gridlock import MAX_STEPS, Candidates, DueStep
@@ -57,8 +56,6 @@ from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
     RepoKind,
 )
-
-__all__ = ["release_idle_margin", "settle_repo", "step", "with_late_days"]
 
 _COST: Final = 8
 """The cost of one attempt to settle a repo, counted in settled legs."""
@@ -329,6 +326,3 @@ def _postpone(
             put_repo(books, block, replace(row, delay=ON_TIME))
         else:
             put_repo(books, block, row, retry_ms(calendar, block, row.delay))
-
-
-add_released_names(__name__)

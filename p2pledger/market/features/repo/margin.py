@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.margin_calls import (
     credit_pledge,
@@ -41,8 +40,6 @@ from p2pledger.market.rule import (
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-
-__all__ = ["value_agreement"]
 
 _COST: Final = 4
 """The base cost of a valuation in settled legs. Each repo, debt and corporate action that it reads adds one."""
@@ -89,6 +86,3 @@ def _update_calls(books: Books, block: BlockContext, row: AgreementRow, repos: S
     if is_excused:  # The debtor cannot pledge money whatever it does, so the grace period begins again.
         calls = restart_calls(calls, deadline_ms)
     return replace(row.with_calls(calls), untold=prices.missing)
-
-
-add_released_names(__name__)

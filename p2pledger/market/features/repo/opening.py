@@ -60,8 +60,6 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["RULES"]
-
 _MOST_PIECES: Final = 64
 
 

@@ -31,11 +31,12 @@ from p2pledger.market.features.repo.rows import (
     repos_under,
     require_agreement,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 
 
 def _accept_outturns(books: Books, block: BlockContext, change: Change, key: bytes, row: AgreementRow) -> None:

@@ -9,7 +9,6 @@ from enum import IntEnum
 from itertools import islice
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
@@ -41,28 +40,6 @@ from p2pledger.primitives.market.repos import (
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
-
-__all__ = [
-    "MOST_OPEN",
-    "ON_TIME",
-    "AgreementOf",
-    "AgreementRow",
-    "DebtRow",
-    "Delay",
-    "RepoRow",
-    "RepoStatus",
-    "RepoUnder",
-    "calendar_under",
-    "debt_of",
-    "debts_under",
-    "derived_id",
-    "put_agreement",
-    "put_debt",
-    "put_repo",
-    "repos_under",
-    "require_agreement",
-    "require_repo",
-]
 
 MOST_OPEN: Final = 256
 """The limit on open repos under one agreement. A valuation and a close-out read all of them at once."""
@@ -493,6 +470,3 @@ def put_repo(books: Books, block: BlockContext, row: RepoRow, not_before_ms: int
         raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
     agreement = replace(agreement.after_outage(books, block), open_count=agreement.open_count + opened)
     put_agreement(books, agreement, revaluation_ms(books, block, agreement))
-
-
-add_released_names(__name__)

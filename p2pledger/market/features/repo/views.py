@@ -44,8 +44,6 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["agreement_line", "repo", "repo_line", "repo_tasks", "repos"]
-
 
 def repos(read: Reading, fields: Fields) -> Repos:
     """A page of a party's master agreements after ``after``, each with all of its open repos."""

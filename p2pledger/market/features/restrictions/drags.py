@@ -44,12 +44,13 @@ from p2pledger.market.features.restrictions.sales import (
     require_open,
     require_unlocked,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_amount, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.restrictions import ConsentToDrag, ProposeDrag
 from p2pledger.primitives.market.trading import Side

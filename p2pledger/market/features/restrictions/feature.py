@@ -22,11 +22,11 @@ from p2pledger.market.features.restrictions.rows import (
     SaleRow,
     SaleTo,
 )
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market import restrictions as operations
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import Account, AssetName, Blob, Reference
 from p2pledger.primitives.text.dates import DAY_MS
 

@@ -37,13 +37,14 @@ from p2pledger.market.features.restrictions.rows import (
     release,
     require_sale,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, move
 from p2pledger.market.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.reasons import Reason
 

@@ -19,13 +19,14 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Funding, Trade, check_trade, sale_legs
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.restrictions import AcceptSale
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import object_id

@@ -11,9 +11,10 @@ from p2pledger.market.feature import Encumbrancer, Feature, MovementCauses, NotA
 from p2pledger.market.features.rscoin import views
 from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote, Scheme, reserve_spot
 from p2pledger.market.features.rscoin.rules import RULES
-from p2pledger.market.holdings.buckets import Bucket, amount_in
+from p2pledger.market.holdings.buckets import amount_in
 from p2pledger.market.reading.readers import Tells
 from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import Account, AssetName, Number
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.rscoin import MintetteAddress, NoteRoot
 
 FLOW_MODULUS: Final = 2**64

@@ -7,13 +7,14 @@ from collections.abc import Iterator
 from p2pledger.market.feature import Receivable
 from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, Scheme, entry_key, reserve_spot
 from p2pledger.market.features.rscoin.rules import redemption_of
-from p2pledger.market.holdings.buckets import Bucket, amount_in
+from p2pledger.market.holdings.buckets import amount_in
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.move import require_movable
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.rscoin import scheme_id
 from p2pledger.primitives.names import asset_text

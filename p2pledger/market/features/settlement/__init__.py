@@ -17,10 +17,3 @@ credit/       limits and committed positions
 views/        answers to queries, tasks and statements
 legacy/       code that only earlier rules versions run
 """
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

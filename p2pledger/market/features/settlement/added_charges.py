@@ -33,11 +33,12 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards, move
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
 

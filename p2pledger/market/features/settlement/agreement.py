@@ -26,10 +26,8 @@ sync.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
@@ -85,18 +83,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "close",
-    "expire_instruction",
-    "match_if_all_agree",
-    "match_instruction",
-    "statement_of",
-    "with_participant",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 IN_DEFAULT: Final = "an account has defaulted in this market"
 
@@ -357,6 +343,3 @@ def close_unmatched(books: Books, block: BlockContext, identifier: bytes, row: I
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.LATE)
     else:
         terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")
-
-
-add_released_names(__name__)

@@ -14,7 +14,6 @@ A postponement is not a settlement fail: the instruction stays *pending*.
 
 from __future__ import annotations
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.rows import (
@@ -27,8 +26,6 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, truncate_rule_name
 from p2pledger.primitives.frozen_records import replace
-
-__all__ = ["foreseen", "has_more_time", "is_postponed", "moved_on"]
 
 
 def moved_on(books: Books, row: InstructionRow) -> InstructionRow:
@@ -98,6 +95,3 @@ def has_more_time(books: Books, block: BlockContext, identifier: bytes, row: Ins
     row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
     put_instruction(books, identifier, row)
     return True
-
-
-add_released_names(__name__)

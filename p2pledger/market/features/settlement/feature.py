@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
+from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.conditions.exemptions import PastExemption
 from p2pledger.market.conditions.limits import LimitRow, LimitUsage
 from p2pledger.market.conditions.parties import KeyedAccount, Rekeying
@@ -50,7 +51,7 @@ from p2pledger.market.features.settlement.legacy.retries import retry_funded
 from p2pledger.market.features.settlement.legacy.reviews import Review, review_fails
 from p2pledger.market.features.settlement.legacy.unmatched_review import UnmatchedReview, review_unmatched
 from p2pledger.market.features.settlement.legacy.waiting import Blocked, Waiting
-from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
+from p2pledger.market.features.settlement.market_claims import LateLeg, pay_claims
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
 from p2pledger.market.features.settlement.matching.match_index import Search
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides, forget_affirmed

@@ -21,7 +21,6 @@ from functools import cache, partial
 from itertools import islice
 from typing import ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
@@ -59,8 +58,6 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["MarketClaim", "amount_due", "claims_end_ms", "claims_of", "note_claims", "pay_claims"]
 
 _WHILE_PAYING_MS: Final = 60_000
 """How long a claim waits for a corporate action that is being paid, over many blocks."""
@@ -311,6 +308,3 @@ def claims_of(books: Books, instruction: bytes = b"") -> Iterator[tuple[bytes, A
     """Yield (action identifier, action, claim) for the open market claims of a trade, or of all trades."""
     for key, claim in books.rows(MarketClaim, MarketClaim.prefix(instruction)):
         yield key[37:69], require_action(books, key[37:69]), claim
-
-
-add_released_names(__name__)

@@ -51,13 +51,14 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
 )
 from p2pledger.market.features.settlement.transformation import obstacle, transform
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import force
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 

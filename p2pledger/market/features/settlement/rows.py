@@ -20,17 +20,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from enum import IntEnum, StrEnum
 from functools import lru_cache
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.chain.activation import FIRST_RULES
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -39,45 +37,8 @@ from p2pledger.primitives.market.instructions import (
     Origin,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import ALLOCATED as ALLOCATED
-from p2pledger.primitives.responses.matching import BOOKED_BY_FIRMS as BOOKED_BY_FIRMS
-from p2pledger.primitives.responses.matching import NOVATED as NOVATED
-from p2pledger.primitives.responses.matching import SUPERSEDED as SUPERSEDED
+from p2pledger.primitives.responses.matching import ALLOCATED, NOVATED
 from p2pledger.primitives.schema.forms import since
-
-__all__ = [
-    "EXPIRY_BUSINESS_DAYS",
-    "NEVER",
-    "RULES_VERSION",
-    "AffirmationRow",
-    "InstructionRow",
-    "IsoReason",
-    "LegRow",
-    "Matched",
-    "Moment",
-    "Processing",
-    "Settlement",
-    "affirmation_key",
-    "day_refused",
-    "expiry_ms",
-    "leg_key",
-    "leg_rule",
-    "legs_of",
-    "participants_of",
-    "principal_of",
-    "put_instruction",
-    "require_instruction",
-    "require_open",
-    "require_participant",
-    "require_revocable",
-    "settlement_day",
-    "takers_of",
-    "waiting_reason",
-    "with_due",
-]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
 
 RULES_VERSION: Final = 1
 """The version of the settlement rules. An instruction keeps the version under which it was locked."""

@@ -38,7 +38,6 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Table
@@ -107,35 +106,21 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.transformation import with_redemptions
 from p2pledger.market.features.settlement.unusual import charge_legs, is_unusual_settlement
 from p2pledger.market.holdings.backlog import backlog_of
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement, Note
 from p2pledger.market.move import force, move
 from p2pledger.market.reading.causes import Original
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_asset
-from p2pledger.primitives.chain.activation import FIRST_RULES
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Affirm, Instruct, LockInstruction, Origin, Settle
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = [
-    "RULES",
-    "LegRefused",
-    "SettlementForecast",
-    "fail_after_part",
-    "judge_instruction",
-    "mark_failing",
-    "mark_settled",
-    "settle_due",
-    "settle_part",
-    "simulate_settlement",
-]
-
+from p2pledger.primitives.schema.properties import Role
 
 Attempt: TypeAlias = Callable[[Books, BlockContext, bytes, InstructionRow], Refused | None]
 """Tries to settle an instruction. On failure it writes nothing, and returns the refusal."""
@@ -740,6 +725,3 @@ def simulate_settlement(
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {LockInstruction: LockInstructionRule(), Settle: SettleRule()}
 )
-
-
-add_released_names(__name__)

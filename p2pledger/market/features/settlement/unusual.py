@@ -18,7 +18,7 @@ from p2pledger.market.conditions.concerns import (
     trading_flags,
 )
 from p2pledger.market.conditions.corporate_actions import ClaimDays
-from p2pledger.market.conditions.orders import OrderOver
+from p2pledger.market.conditions.order_effects import OrderOver
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key, legs_of, require_instruction

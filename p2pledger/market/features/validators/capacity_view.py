@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.engine.ledger.attestations import PERIOD_MS, current_period
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.parameters_in_force import parameters_by_name
 from p2pledger.market.conditions.parameter_changes import CHANGEABLE
-from p2pledger.market.features.validators.elastic import PERIOD_MS, DecisionRow, Finding, attestations, current_period
+from p2pledger.market.features.validators.elastic import DecisionRow, Finding, attestations
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.capacity import AttestationLine, Capacity, CapacityDecision, ParameterLine
 from p2pledger.primitives.codec import Fields
-
-__all__ = ["capacity"]
 
 _WHY: Final = {
     Finding.TOO_FEW_ATTESTED: "too few validators attested",

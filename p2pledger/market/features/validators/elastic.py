@@ -20,9 +20,7 @@ from itertools import accumulate
 from typing import ClassVar, Final
 
 from p2pledger import core
-from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, Period
-from p2pledger.engine.ledger.attestations import current_period as current_period
+from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, Period, current_period
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.capacity import compute_block_limits
 from p2pledger.engine.ledger.parameters_in_force import KEYS, CapacityTerms, parameters_and_terms
@@ -33,19 +31,6 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.reasons import Reason
-
-__all__ = [
-    "PERIOD_MS",
-    "AttestLatencyRule",
-    "Attested",
-    "DecisionRow",
-    "Finding",
-    "Period",
-    "attestations",
-    "count_block",
-    "decide",
-    "weighted_median",
-]
 
 _FULL_PERCENT: Final = 80
 """The threshold for raising capacity, in percent: at least this share of blocks must each be at least this full."""
@@ -173,6 +158,3 @@ def _end(books: Books, block: BlockContext, terms: CapacityTerms, size_bytes: in
     books.put(DecisionRow, DecisionRow.key(block.height.to_bytes(8, "big")), row)
     for key, _ in list(books.rows(DecisionRow))[:-_DECISIONS_KEPT]:
         books.put(DecisionRow, key, None)
-
-
-add_released_names(__name__)

@@ -10,8 +10,6 @@ from p2pledger.primitives.chain.evidence import EvidenceKind
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.evidence import EvidenceLine, EvidenceList
 
-__all__ = ["evidence"]
-
 
 def evidence(read: Reading, fields: Fields) -> EvidenceList:
     """The validators that were reported for signing twice."""

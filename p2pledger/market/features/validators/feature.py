@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.engine.ledger.attestations import Attested, Period
 from p2pledger.engine.ledger.elections.ranking import Ranked, Ranking, check_ranking
 from p2pledger.engine.ledger.elections.stake_total import StakeTotal, check_total
 from p2pledger.engine.ledger.queries import check_native_supply
@@ -25,7 +26,7 @@ from p2pledger.market.feature import (
     is_public,
 )
 from p2pledger.market.features.validators.capacity_view import capacity
-from p2pledger.market.features.validators.elastic import Attested, AttestLatencyRule, DecisionRow, Period
+from p2pledger.market.features.validators.elastic import AttestLatencyRule, DecisionRow
 from p2pledger.market.features.validators.evidence_view import evidence
 from p2pledger.market.features.validators.replaced_keys import ReplacedKeyRow
 from p2pledger.market.features.validators.seats import ReportRule

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD, approving_weight
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections.ranking import rerank
@@ -22,8 +21,6 @@ from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["EPOCHS_AHEAD", "ReportRule", "SetValidatorsRule", "approving_weight"]
 
 _EVIDENCE_OF: Final = {
     "simplex": EvidenceKind.VOTES,
@@ -132,6 +129,3 @@ def _is_member(books: Books, engine: str, key: bytes) -> bool:
     if engine == "dpos":
         return books.staked(key) != Staked()
     return books.validators_in_force(0).signer_index(key) is not None
-
-
-add_released_names(__name__)

@@ -14,9 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK, coin_age
+from p2pledger.engine.ledger.elections.pos import coin_age
 from p2pledger.engine.ledger.elections.ranking import rerank
 from p2pledger.engine.ledger.elections.stake_total import MAX_SLOWDOWN, add_to_total, stake_total
 from p2pledger.engine.ledger.tables import Issued, PartRow, Stake, Staked, Table, engine_key
@@ -33,12 +32,10 @@ from p2pledger.market.rule import (
     require_no_overflow,
 )
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.parameters import FORK_HORIZON
+from p2pledger.primitives.chain.parameters import FORK_HORIZON, SLOTS_PER_BLOCK
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_native"]
 
 STAKED_ENGINES = ("pos", "dpos")
 """The engines that choose by stake."""
@@ -214,6 +211,3 @@ class UnstakeRule:
         books.put_native_balance(row.account, free + row.amount)
         if block.spec.engine == "pos" and block.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
             _remember_withdrawal(books, block, operation.stake, row.amount)
-
-
-add_released_names(__name__)

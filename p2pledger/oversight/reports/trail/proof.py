@@ -47,6 +47,7 @@ from p2pledger.engine.ledger.finality import (
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, read_through
+from p2pledger.market.history.marks import BOOKKEEPING
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import retirement_of
 from p2pledger.market.reading.access import Reading
@@ -55,7 +56,7 @@ from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed, marked_heights
 from p2pledger.oversight.reports.trail.replay import Replayed, evidence_of, replay
 from p2pledger.oversight.reports.trail.steps import Evidence, Executed, Step, Witness, step_of
-from p2pledger.oversight.reports.trail.subject import BOOKKEEPING, KINDS, Subject, subject_of
+from p2pledger.oversight.reports.trail.subject import KINDS, Subject, subject_of
 from p2pledger.oversight.reports.trail.trees import NotRebuilt, Trees
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -64,16 +65,6 @@ from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.kernels import MerkleTree
-
-__all__ = [
-    "ProvedTrail",
-    "check_trail",
-    "provable_height",
-    "proved_steps",
-    "read_records",
-    "records_of",
-    "write_records",
-]
 
 _FORMAT: Final = 1
 _MOST_RECORD_BYTES: Final = 256 * 1024 * 1024

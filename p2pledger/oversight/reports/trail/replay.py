@@ -15,7 +15,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.market.execution.transition import execute_block
-from p2pledger.market.history.marks import retired_places
+from p2pledger.market.history.marks import BOOKKEEPING, retired_places
 from p2pledger.market.history.report import changed_rows, told
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.index.past import Past
@@ -24,10 +24,8 @@ from p2pledger.oversight.reports.blocks import block_at
 from p2pledger.oversight.reports.trail.evidence import Candidates, Place, select_evidence
 from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed
 from p2pledger.oversight.reports.trail.steps import Evidence, Step, step_of
-from p2pledger.oversight.reports.trail.subject import BOOKKEEPING, Subject
+from p2pledger.oversight.reports.trail.subject import Subject
 from p2pledger.primitives.chain.blocks import Header
-
-__all__ = ["Replayed", "evidence_of", "replay", "trail"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,8 +23,6 @@ from p2pledger.primitives.text.display import to_json_value
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["Change", "FieldChange", "account_text", "change_of"]
-
 _KEY_PARTS: Final = {20: (4, 4, 12), 36: (32, 4), 48: (16, 32), 64: (32, 32), 80: (16, 32, 32)}
 """Maps the width of a key to the widths of its parts, in bytes. ``_OTHER_KEY_PARTS`` has the exceptions."""
 _OTHER_KEY_PARTS: Final = {Table.BENEFICIARIES: (32, 16, 32), Table.CLAIMS: (32, 16, 32), Table.STATEMENTS: (16, 4)}

@@ -29,8 +29,6 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.forms import operation_name
 
-__all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]
-
 _DEPENDANTS: Final = (Table.LEGS, Table.AFFIRMATIONS)
 """The tables whose rows retire with their instruction. A trail shows only the instruction's retirement."""
 

@@ -16,7 +16,7 @@ from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
-from p2pledger.market.history.marks import BOOKKEEPING, IN_TABLE, OF_INSTRUCTIONS
+from p2pledger.market.history.marks import IN_TABLE
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import contracts_named, instructions_named, is_contract_named
 from p2pledger.market.reading.access import Reading
@@ -33,8 +33,6 @@ from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.text.display import to_json_value
-
-__all__ = ["BOOKKEEPING", "KINDS", "OF_INSTRUCTIONS", "RECORDS", "Subject", "find_subject", "subject_of"]
 
 KINDS: Final = ("instrument", "party", "instruction", "contract")
 RECORDS: Final = ("instruction", "contract")

@@ -10,7 +10,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.primitives.market.definitions import FIX_BYLAW, Definition, find_objection
 from p2pledger.services.definitions import fetch_definitions
 from p2pledger.services.fix.dictionary import FIX44, FIX50SP2, FIXT11

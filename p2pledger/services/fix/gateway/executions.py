@@ -13,9 +13,10 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.events import Stream, read_entry
-from p2pledger.client.api.index import IndexClient
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.features.events import Stream, read_entry
+from p2pledger.client.api.reading.index import IndexClient
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.codec import Value

@@ -13,15 +13,16 @@ import trio
 
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.access.rotated_keys import follow_rotations
-from p2pledger.client.api.client import Client, ConnectionLost
-from p2pledger.client.api.ledger import all_decimals, fetch_all_names
-from p2pledger.client.api.names import fetch_node_names, rows_of_kind
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.party_cache import PARTIES_PER_LOOKUP, PartyCache, estimate_party_count, fetch_names
-from p2pledger.client.api.places import StatedPlace, fetch_venues, read_place
-from p2pledger.client.api.signing import keys_for
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.ledger_base import fetch_all_names
+from p2pledger.client.api.preparing.names import all_decimals, fetch_node_names, rows_of_kind
+from p2pledger.client.api.preparing.party_cache import PARTIES_PER_LOOKUP, PartyCache, estimate_party_count, fetch_names
+from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow

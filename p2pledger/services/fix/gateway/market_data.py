@@ -20,8 +20,8 @@ from typing import Final, TypeAlias, TypeVar
 
 import trio
 
-from p2pledger.client.api.queries import Viewed
-from p2pledger.client.api.retired import open_history
+from p2pledger.client.api.reading.retired import open_history
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.primitives.responses.executions import TapeLine
 from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth
 from p2pledger.services.fix.gateway.field_table import named

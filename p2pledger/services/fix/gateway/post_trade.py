@@ -12,9 +12,9 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
-from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.own_sides import fetch_side_status
-from p2pledger.client.api.places import StatedPlace, fetch_place_of_trade
+from p2pledger.client.api.preparing.own_sides import fetch_side_status
+from p2pledger.client.api.preparing.places import StatedPlace, fetch_place_of_trade
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.decimals import exactly, make_context

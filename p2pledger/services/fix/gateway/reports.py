@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Mapping
 from typing import Final
 
-from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.services.fix.dictionary import FIX44

@@ -42,15 +42,16 @@ from typing import Final
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.bundling import Unsigned
-from p2pledger.client.api.client import Outcome, RequestFailed
-from p2pledger.client.api.executions import Executions
-from p2pledger.client.api.outbox import OutboxEntry
-from p2pledger.client.api.own_sides import correction_if_rejected, fetch_side_status
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.repeats import as_next_entry, fetch_entries
+from p2pledger.client.api.checks.repeats import as_next_entry, fetch_entries
+from p2pledger.client.api.features.executions import Executions
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.own_sides import correction_if_rejected, fetch_side_status
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.sending.bundling import Unsigned
+from p2pledger.client.api.sending.outbox import OutboxEntry
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.parameters import limits_of
-from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -60,6 +61,7 @@ from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTrading
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import TradingOrderLine
 from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
 from p2pledger.services.fix.gateway.market import Market, is_transient

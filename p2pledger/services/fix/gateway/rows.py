@@ -19,7 +19,7 @@ from typing import Any, Final, TypeAlias
 
 import msgpack
 
-from p2pledger.engine.server.resources import cache_kib
+from p2pledger.engine.server.loop.resources import cache_kib
 from p2pledger.services.fix.store import Store
 
 _INDEXES: Final = """

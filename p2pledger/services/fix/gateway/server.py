@@ -16,8 +16,8 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.client.api.client import CannotConnect
-from p2pledger.engine.server.monitoring import (
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.server.observability.monitoring import (
     Metrics,
     Probe,
     Status,

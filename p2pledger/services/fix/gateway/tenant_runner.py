@@ -21,9 +21,11 @@ from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import ClusterState, is_institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import HOST
-from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, NodeRefused
-from p2pledger.client.api.index import connect_index
-from p2pledger.client.api.signing import policy_keys
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.index import connect_index
+from p2pledger.client.api.sending.signing import policy_keys
+from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost, Endpoint, NodeRefused
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError

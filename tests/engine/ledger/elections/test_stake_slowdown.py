@@ -4,6 +4,7 @@ import pytest
 
 from p2pledger.engine.ledger.elections import pos
 from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK
 from tests.engine.ledger.elections.production import coin_ages, expected_slots, founded, produce, withdrawals
 from tests.engine.ledger.elections.staking import ALICE, PRODUCER, stake
 
@@ -17,9 +18,9 @@ def test_replacing_aged_stakes_with_a_new_one_slows_blocks_by_a_bounded_factor(c
     chain = founded([64_000 // count] * count, coin_age_cap=cap)
     for _ in range(200):
         produce(chain)
-    assert expected_slots(chain) <= 2 * pos.SLOTS_PER_BLOCK
+    assert expected_slots(chain) <= 2 * SLOTS_PER_BLOCK
     produce(chain, stake(64_000 // divisor), *withdrawals(chain))
-    assert expected_slots(chain) <= MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK
+    assert expected_slots(chain) <= MAX_SLOWDOWN * SLOTS_PER_BLOCK
 
 
 def test_withdrawals_do_not_outrun_the_difficulty_with_a_window_of_one_block():
@@ -27,7 +28,7 @@ def test_withdrawals_do_not_outrun_the_difficulty_with_a_window_of_one_block():
     for _ in range(8):
         rows = dict(pos.stakes_of(chain.version, PRODUCER))
         produce(chain, tx.Unstake(ALICE, max(rows, key=lambda name: rows[name].amount)))
-    assert expected_slots(chain) <= MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK
+    assert expected_slots(chain) <= MAX_SLOWDOWN * SLOTS_PER_BLOCK
 
 
 @pytest.mark.slow
@@ -42,7 +43,7 @@ def test_stakes_that_leave_one_by_one_as_they_win_keep_blocks_coming():
         produce(chain, tx.Unstake(ALICE, max(ages, key=ages.get)))
         waits.append(expected_slots(chain))
     assert len(coin_ages(chain)) == 1
-    assert sum(slots > MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK for slots in waits) <= 1  # After the last rested stake wins.
+    assert sum(slots > MAX_SLOWDOWN * SLOTS_PER_BLOCK for slots in waits) <= 1  # After the last rested stake wins.
 
 
 @pytest.mark.slow

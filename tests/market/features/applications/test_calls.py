@@ -6,10 +6,10 @@ import pytest
 
 from p2pledger import InvalidInput, Keypair, Refused
 from p2pledger.application import Account, InvariantBroken, Nondeterministic, Rejected
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.applications import install_applications
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
-from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
 from p2pledger.primitives.market.approvals import AddApprovalStep, RequestApproval, step_digest
 from p2pledger.primitives.market.drafts import PostDraft, encode_operations

@@ -9,12 +9,12 @@ import pytest
 from p2pledger.application import Account, Application, Context, Reject, transaction
 from p2pledger.engine.directory.applications import allow_applications, genesis_entry, read_application
 from p2pledger.primitives.applications.values import encode_value
-from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication, CallPayment
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import parse_operation
+from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
 from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account
 from tests.market.walk.stage import LEAST_FEE, Stage, found, genesis

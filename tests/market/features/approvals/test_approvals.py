@@ -7,14 +7,16 @@ import pytest
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.approvals import rules
-from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.transactions import SetPolicy, Transaction, Transfer
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft, SignDraft
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.approvals import ApprovalSteps
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.market.closing import close
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise

@@ -5,13 +5,14 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.key_names import KeyName
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.market.recovery import SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.signing import KeyNames
-from p2pledger.primitives.responses.views import unpack
 from tests.market.closing import close
 from tests.market.features.drafts.drafts import posting
 from tests.market.market_world import account, founded

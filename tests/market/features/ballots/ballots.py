@@ -11,7 +11,7 @@ from p2pledger.primitives.market.ballots import CallVote, CastBallot
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.ballots import Ballots, HoldersVote
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.market_world import DAY_MS, SHARE, account
 from tests.market.small_market import key
 

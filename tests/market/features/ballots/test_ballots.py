@@ -12,7 +12,7 @@ from p2pledger.market.features.ballots.results import result_of, threshold_of
 from p2pledger.market.features.ballots.rows import Tally, VoteStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.holdings.flags import AssetFlag
-from p2pledger.market.overview import views
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import FundAction, WithdrawAction
@@ -358,7 +358,7 @@ def test_a_closed_network_shows_results_to_all_and_ballots_to_those_concerned(wo
     assert (line.holder, line.cast_by, line.cast_as) == (ALICE, BOB, "proxy")
     assert rights(world, terms, "alice") == (line,)
     for view, arguments in (("ballots", (terms.id, b"")), ("voting_rights", (terms.id, ALICE, b""))):
-        with pytest.raises(views.NoView, match="may not read"):
+        with pytest.raises(NoView, match="may not read"):
             ask(world, "carol", Ballots, view, *arguments)
 
 

@@ -11,6 +11,7 @@ from p2pledger.market.conditions.postings import Listed, Negotiation, PostingOf,
 from p2pledger.market.features.board import rules
 from p2pledger.market.features.board import views as board_views
 from p2pledger.market.overview import views
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.board import (
@@ -28,7 +29,8 @@ from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses.board import Postings
 from p2pledger.primitives.responses.identifiers import Identifiers
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.market.closing import close
 from tests.market.market_world import (
     BOND,
@@ -265,7 +267,7 @@ def test_a_closed_network_shows_the_board_to_all_and_a_negotiation_to_its_partie
     made = quote(world, "alice", private)
     world.do(AcceptQuote(CAROL, made.id, BOND, 30), "carol")
     assert [line.posting for line in ask(world, "dave", Postings, "board", b"", b"").lines] == [public.id]
-    with pytest.raises(views.NoView, match="may not read the negotiations of carol"):
+    with pytest.raises(NoView, match="may not read the negotiations of carol"):
         ask(world, "bob", Postings, "negotiations", CAROL, b"")
     [line] = negotiations(world, "bob").values()
     assert (line.posting, line.quantity, line.addressees) == (private.id, "100", (BOB,))

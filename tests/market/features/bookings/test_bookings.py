@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.client.api.booking_warnings import encode_deals
+from p2pledger.client.api.checks.booking_warnings import encode_deals
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.bookings.rules import UnpairedBooking
 from p2pledger.market.features.bookings.trade_lists import TradeList

@@ -9,8 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
-from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, Lateness, OffsetChange
+from p2pledger.primitives.market.calendars import HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.market.instructions import Settle
+from p2pledger.primitives.text.dates import NO_OFFSET
 from tests.market.market_world import DAY_MS, START_MS, account, founded
 from tests.market.trading import TODAY, affirm, at, calendar, instruct, matched, state
 from tests.market.trading import dvp as bonds

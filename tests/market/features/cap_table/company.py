@@ -20,7 +20,7 @@ from p2pledger.primitives.market.cap_table import (
 from p2pledger.primitives.market.vesting import Trigger, VestingCondition
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses import cap_table as lines
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.features.corporate_actions.reorganising import with_outturns
 from tests.market.market_world import CASH, DAY_MS, SHARE, START_MS, account, founded, key
 

@@ -20,7 +20,8 @@ from p2pledger.primitives.market.confidential import (
     note_id,
 )
 from p2pledger.primitives.responses.confidential import PoolLine
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.client.confidential.cheap import cheap_leg, pool_keys, seed_of, viewing_key
 from tests.market.market_world import BOND, CASH, DAY_MS, ROLES, account, founded, key
 

@@ -3,13 +3,13 @@
 from typing import Any, TypeVar
 
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.features.contracts.execution import ContractRow, ContractStatus
+from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus
 from p2pledger.market.overview.views import view
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeContract, PublishValue, SecureContract
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.text.dates import day_text
 from tests.market.market_world import BOND, CASH, SHARE, World, account
 from tests.market.small_market import key

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger.market.contracts.clauses import Agreement, render_text
-from p2pledger.market.features.contracts.execution import ContractStatus
+from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeMargin, SecureContract

@@ -20,7 +20,7 @@ from p2pledger.market.contracts.running import State
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.contracts.types import contract_of, lint
 from p2pledger.market.features.calendars.rows import FormerCalendar
-from p2pledger.market.features.contracts.execution import ContractStatus
+from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.names import asset_text

@@ -17,7 +17,7 @@ from p2pledger.market.contracts.applicability import APPLIED
 from p2pledger.market.contracts.examples import example_of
 from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market.contracts.types import FAMILIES
-from p2pledger.market.features.contracts.execution import ContractRow, ContractStatus
+from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.overview.views import view

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from p2pledger.market.features.contracts.execution import ContractStatus
+from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, SecureContract

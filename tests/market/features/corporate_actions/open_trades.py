@@ -13,7 +13,6 @@ from p2pledger.market.conditions.postings import posting_of
 from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus
 from p2pledger.market.features.exchange.rows import finished_order, open_order
 from p2pledger.market.features.netting.guarantees import Guarantee
-from p2pledger.market.features.netting.novation import NOVATED
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.history.report import changed_rows
@@ -28,6 +27,7 @@ from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, LeaveMarket, PostCover
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBook, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import NOVATED
 from tests.market.features.corporate_actions.reorganising import MANDATORY, NEW_SHARE, with_outturns
 from tests.market.features.netting import house
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded

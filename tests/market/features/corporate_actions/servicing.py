@@ -8,7 +8,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.authority import by_authority
 from tests.market.market_world import BOND, CASH, World, account, founded
 from tests.market.small_market import key

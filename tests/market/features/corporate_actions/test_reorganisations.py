@@ -20,8 +20,9 @@ from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.reorganisations import AssetAmount, Outturns, ReorganisationStatus
-from p2pledger.primitives.responses.views import Actions, Tasks, unpack
+from p2pledger.primitives.responses.views import Actions, Tasks
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,

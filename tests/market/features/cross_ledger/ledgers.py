@@ -31,7 +31,7 @@ from p2pledger.primitives.market.cross_ledger import (
 )
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.features.governance.council import YES, proposal, status
 from tests.market.market_world import BOND, CASH, HOUR_MS, OTHER_CASH, ROLES, SHARE, World, account, genesis
 from tests.market.small_market import header, key

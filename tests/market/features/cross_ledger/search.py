@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, replace
 from unittest.mock import patch
 
 from p2pledger.market import agenda, sweep
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.conditions.cross_ledger import (
     Checkpoint,
     CrossTradeRow,
@@ -204,7 +205,7 @@ def time_out():
             books.put(CrossTradeRow, trade_key(reference), row)
         return finish_trade(books, place, reference)
 
-    rules, handlers = {**transition.RULES, Earmark: Rule()}, {**agenda.HANDLERS, DueKind.FINISH_CROSS_TRADE: expire}
+    rules, handlers = {**transition.RULES, Earmark: Rule()}, {**HANDLERS, DueKind.FINISH_CROSS_TRADE: expire}
     with patch.object(transition, "RULES", rules), patch.object(agenda, "HANDLERS", handlers):
         yield
 

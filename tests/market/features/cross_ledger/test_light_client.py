@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from p2pledger.client.api.proposals import ProposalFile, change_text, change_to_table
+from p2pledger.client.api.preparing.proposals import ProposalFile, change_text, change_to_table
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.cross_ledger import light_client

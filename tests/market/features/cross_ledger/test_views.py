@@ -4,15 +4,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger import proofs
 from p2pledger.market.conditions.cross_ledger import trade_key
 from p2pledger.market.features.cross_ledger.feature import CROSS_LEDGER
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, vote_key
 from p2pledger.market.history.causes import causes_of
 from p2pledger.market.history.report import told
-from p2pledger.market.overview.views import NoView, view
-from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import NotEntitled, Reader
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.market.changes import AssetCap, UnlinkLedger
 from p2pledger.primitives.market.cross_ledger import CheckpointLink, RefuseTrade
 from p2pledger.primitives.responses import cross_ledger as responses

@@ -7,8 +7,9 @@ import pytest
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN
-from p2pledger.market.overview.views import NoView, view
-from p2pledger.primitives.chain.transactions import Operation, SetPolicy, Transaction, Transfer
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
+from p2pledger.primitives.chain.transactions import SetPolicy, Transaction, Transfer
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft
 from p2pledger.primitives.market.governance import CastVote
@@ -16,7 +17,9 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.authority import by_authority
 from tests.market.closing import close
 from tests.market.features.drafts.drafts import posting

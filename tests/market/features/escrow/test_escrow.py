@@ -8,9 +8,10 @@ import pytest
 
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.features.escrow.rules import EscrowStatus
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
 from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority, release

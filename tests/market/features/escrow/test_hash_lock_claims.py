@@ -12,7 +12,7 @@ from p2pledger.market.features.instruments import holder_rules
 from p2pledger.market.features.orders import stop as stop_rules
 from p2pledger.market.history.by_account import history_of
 from p2pledger.market.holdings.due import next_due_ms
-from p2pledger.market.overview.views import NoView
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.chain.transactions import Transaction, Transfer

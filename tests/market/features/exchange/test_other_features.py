@@ -7,6 +7,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.execution import transition
 from p2pledger.market.features.exchange import views
 from p2pledger.market.holdings.due import DueKind
@@ -139,7 +140,7 @@ def test_owners_get_their_reserves_back_while_an_auction_is_parked(monkeypatch):
     order = enter(world, ask("alice", 10, 100), bid("carol", 10, 100))
     world.may_fault, world.witnessed = True, False
     by_regulator(world, Power.PARTIAL_FREEZE, "alice", asset=BOND, quantity=1)  # The core leaves the task to Python.
-    monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.UNCROSS_BOOK: lambda *_: 1 // 0})
+    monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.UNCROSS_BOOK: lambda *_: 1 // 0})
     phase(world, "continuous")
     assert any("retry" in each.what for each in read(world, Tasks, "tasks", SSE).lines)
     world.do(HaltBook(SSE, BOOK, True), "sse")

@@ -5,7 +5,7 @@ from dataclasses import astuple, replace
 import pytest
 
 from p2pledger.market.features.exchange import views as exchange_views
-from p2pledger.market.overview import views
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
@@ -59,7 +59,7 @@ def test_a_book_shows_its_terms_ticker_and_anonymous_depth():
     )
     assert astuple(line.ticker) == ("0.99", "1.01", "4", "11", 1, "2", "2.02", "1.01", "1.01", "1.01", "1.01")
     assert found.indicative is None
-    with pytest.raises(views.NoView, match="there is no book"):
+    with pytest.raises(NoView, match="there is no book"):
         read(world, BookDepth, "book", bytes(32), 1)
 
 
@@ -98,9 +98,9 @@ def test_a_trading_order_is_for_its_account_and_its_venue():
     line = read(world, TradingOrderLine, "trading_order", resting.id, reader="sse")
     assert (line.status, line.reference, line.finished_ms > 0) == ("filled", "A-1", True)
     for name, arguments in ("trading_order", (waiting.id,)), ("trading_orders", (account("bob"), BOOK, b"")):
-        with pytest.raises(views.NoView, match="may not read"):
+        with pytest.raises(NoView, match="may not read"):
             read(world, TradingOrders, name, *arguments, reader="alice")
-    with pytest.raises(views.NoView, match="may not read"):
+    with pytest.raises(NoView, match="may not read"):
         read(world, TradingOrders, "trading_orders", account("bob"), b"", b"", reader="sse")
     for order, reader, count in (waiting, "bob", 1), (immediate, "sse", 1), (immediate, "alice", 0):
         found = read(world, Identifiers, "identifiers", "trading_order", order.id.hex()[:7], reader=reader)

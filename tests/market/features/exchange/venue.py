@@ -21,8 +21,8 @@ from p2pledger.primitives.market.trading import (
     TimeInForce,
 )
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.trading import BookDepth
-from p2pledger.primitives.responses.views import unpack
 from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.small_market import key
 from tests.market.trading import salt

@@ -3,6 +3,7 @@
 import pytest
 
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.reasons import Reason
 from tests.market.market_world import BOND, account
@@ -16,7 +17,7 @@ def break_task(monkeypatch):
     """Make the handler of a kind do its work and then fail, for all references or the given ones."""
 
     def inject(world, kind, *references, error=KeyError):
-        handler = agenda.HANDLERS[kind]
+        handler = HANDLERS[kind]
 
         def faulty(books, place, reference):
             cost = handler(books, place, reference)
@@ -24,7 +25,7 @@ def break_task(monkeypatch):
                 raise error(Reason.OVERFLOW)
             return cost
 
-        monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, kind: faulty})
+        monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, kind: faulty})
         world.may_fault = True
 
     return inject

@@ -11,7 +11,8 @@ from p2pledger.market.features.governance import progress
 from p2pledger.market.features.settlement.fails.outages import Outages
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.market.holdings.due import DueKind, Parked, ParkedFor
-from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import WithdrawAction
@@ -19,7 +20,8 @@ from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.escrow import ReturnEscrow
 from p2pledger.primitives.market.faults import CancelTask, RetryTask
 from p2pledger.primitives.responses.faults import ParkedTasks
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.market.closing import close
 from tests.market.features.contracts import contracts
 from tests.market.features.corporate_actions import servicing

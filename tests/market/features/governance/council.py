@@ -9,7 +9,7 @@ from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose
 from p2pledger.primitives.responses.governance import ProposalStatement, Rulebook
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.market_world import account, founded
 from tests.market.small_market import altered, key
 from tests.market.trading import salt

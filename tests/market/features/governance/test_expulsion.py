@@ -17,7 +17,7 @@ from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, OpenSubAccount, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, StartRecovery
-from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.credit import CheckVerdict
 from tests.market.features.exchange import venue

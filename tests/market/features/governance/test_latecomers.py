@@ -27,7 +27,8 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.notation.operations import Names, parse_operation
+from p2pledger.primitives.notation.parser import parse_operation
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
 from tests.market.features.governance.council import (
     VOTERS,

@@ -9,9 +9,10 @@ import pytest
 from p2pledger.engine.ledger.rules_in_force import activations
 from p2pledger.market.conditions.custody import is_supervisor
 from p2pledger.market.conditions.parties import party_named
-from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS, SetValidators
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Method, Question

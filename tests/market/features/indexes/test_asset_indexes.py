@@ -10,7 +10,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market import agenda
-from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.catalogue import HANDLERS, check_invariants
 from p2pledger.market.features.corporate_actions import followers
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.features.indexes import maintenance
@@ -96,7 +96,7 @@ def test_a_debt_that_arises_in_the_block_of_the_split_follows(monkeypatch):
 
     world = founded()
     terms = announce(world, MANDATORY["split"])
-    monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.FORGET_STAKE: incur})
+    monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.FORGET_STAKE: incur})
     with world.version.branch() as branch:
         schedule(books := Books(branch), (TODAY + 1) * DAY_MS - 1, DueKind.FORGET_STAKE, bytes(32))
         books.post(branch)

@@ -26,7 +26,8 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import IssueClaim
 from p2pledger.primitives.market.programs import CallProgram
-from p2pledger.primitives.responses.views import InstructionList, ReasonList, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import InstructionList, ReasonList
 from tests.market.features.indexes.unindexed import without_indexes
 from tests.market.features.netting.house import NET, SSE, house, run, trade, traded
 from tests.market.market_world import BOND, CASH, SHARE, account

@@ -11,18 +11,19 @@ from typing import Any, TypeVar
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.features.netting.cycles import Brings, CycleRow, Gives, Phase, Short
 from p2pledger.market.features.settlement.rows import Settlement
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import view
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.netting import CycleLegs, CycleLine, CycleNets, Losses
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import BOND, CASH, SHARE, World, account, founded
 from tests.market.small_market import key

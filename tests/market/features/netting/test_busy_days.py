@@ -14,9 +14,10 @@ from p2pledger.market.features.netting.invariants import check_netting
 from p2pledger.market.features.orders.invariants import check_orders
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import credit, fails
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -13,13 +13,14 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import RowWritten
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.conditions.corporate_actions import Entitled
 from p2pledger.market.conditions.holders import HolderSum, miscounts
-from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.features.escrow.invariants import check_encumbrances
 from p2pledger.market.features.netting.cycles import Phase
 from p2pledger.market.features.orders.invariants import check_orders
 from p2pledger.market.history.report import movements
-from p2pledger.market.overview.views import NoView
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
@@ -229,7 +230,7 @@ def test_work_is_bounded_while_balances_change_and_orders_come(seed: int) -> Non
         assert outcome.due.cost <= 64
         if outcome.receipt(0).succeeded:
             expected.update({asset + account(source): -amount, asset + account(target): amount})
-        assert check_orders(world.version) + check_escrows(world.version) == []
+        assert check_orders(world.version) + check_encumbrances(CATALOGUE, world.version) == []
     assert audited(world, 1, expected, may_retry=True).blocks > 30
 
 
@@ -393,5 +394,5 @@ def test_the_core_and_python_agree_whatever_happens_during_a_close(seed: int) ->
         signers = ("sse", "dealer", "csdc", "regulator", "court", *PEOPLE)
         world.block(*[world.signed(each, *signers) for each in sent], at_ms=times.get(block))
     run(world, 0)
-    assert check_escrows(world.version) == []
+    assert check_encumbrances(CATALOGUE, world.version) == []
     assert read(world, NettingMarket, "netting", NET).cycles[-1].phase == "closed"

@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.netting.defaults import CLOSED_OUT
-from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.features.netting.guarantees import CLOSED_OUT
+from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.instructions import Cancel, SetHold
@@ -23,6 +23,7 @@ from p2pledger.primitives.market.netting import (
     WithdrawCover,
 )
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.netting import Losses
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.authority import by_authority

@@ -12,7 +12,8 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.offerings import Method, Milestone, OpenCampaign, OpenOffering, RevealSecret, Subscribe
 from p2pledger.primitives.responses.offerings import OfferingLine, Subscriptions
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.market.market_world import CASH, DAY_MS, SHARE, account
 from tests.market.small_market import key
 

@@ -8,7 +8,7 @@ from math import ceil
 import pytest
 
 from p2pledger.engine.ledger.tables import Holding, Table
-from p2pledger.market.overview.views import NoView
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market import allotment
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.client.api.block_contents import fetch_taken_offers
+from p2pledger.client.api.reading.block_contents import fetch_taken_offers
 from p2pledger.market.features.offers.ended import EndedOffer, forget_ended_offers
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer

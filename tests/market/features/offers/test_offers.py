@@ -6,9 +6,10 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.market.features.offers.rules import OfferRow
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order, Power

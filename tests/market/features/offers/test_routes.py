@@ -13,7 +13,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.offers import routes as search
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.overview import routes
-from p2pledger.market.overview.views import NoView
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction

@@ -4,7 +4,8 @@ import random
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock
-from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, over_key
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, OrderOver
+from p2pledger.market.conditions.orders import OrderRow, over_key
 from p2pledger.market.conditions.parties import Owner, PartyAccount
 from p2pledger.market.holdings.buckets import Encumbrance, encumbrance_key
 from p2pledger.primitives.market.buckets import Bucket

@@ -10,6 +10,7 @@ from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock
 from p2pledger.market.conditions import held, orders
 from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiaries_of, beneficiary_key
 from p2pledger.market.conditions.omnibus import Seizing
+from p2pledger.market.conditions.order_effects import OrderOver
 from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.market.features.orders import limits, shares, sums
 from p2pledger.market.history.causes import causes_of
@@ -275,7 +276,7 @@ def test_the_list_of_holds_agrees_with_the_guard_and_keeps_as_much_in_place(monk
         order = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=dice.randint(1, 40))
         row = orders.OrderRow(order.power, *[ALICE] * 2, b"", ALICE, BOND, 0, bytes(32), 0, 0, 0, 0, (), True, b"", b"")
         books.put(orders.OrderRow, order.id, row)
-        books.put(orders.OrderOver, orders.over_key(ALICE, BOND, order.id), orders.OrderOver(holds=order.quantity))
+        books.put(OrderOver, orders.over_key(ALICE, BOND, order.id), OrderOver(holds=order.quantity))
         monkeypatch.setattr(held, "MAX_SPOTS", 99)
         exact = held.holds_on(books, world.place, BOND, ALICE)
         monkeypatch.setattr(held, "MAX_SPOTS", dice.randint(1, 2))

@@ -7,11 +7,14 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.conditions.orders import Attachment, OrderOver, OrderRow, OrderStatus, over_key
-from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.catalogue import CATALOGUE
+from p2pledger.market.conditions.order_effects import Attachment, OrderOver
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, over_key
+from p2pledger.market.features.escrow.invariants import check_encumbrances
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.orders.invariants import check_orders
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance, Spot, encumbrance_key
+from p2pledger.market.holdings.buckets import Encumbrance, Spot, encumbrance_key
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
@@ -33,7 +36,7 @@ def world() -> World:
     world.do(ESCROW, "alice")
     for order in ORDERS:
         world.do(order, "regulator", "court")
-    assert check_orders(world.version) == check_escrows(world.version) == []
+    assert check_orders(world.version) == check_encumbrances(CATALOGUE, world.version) == []
     world.wait_until(world.now_ms + DAY_MS)
     return world
 
@@ -79,8 +82,8 @@ def test_escrows_that_are_not_what_is_set_aside_are_found(world: World) -> None:
         replace(row, parts=((BOB, 300),)),
         replace(row, status=EscrowStatus.FULFILLED),
     ):
-        assert check_escrows(altered(world.version, Table.ESCROWS, ESCROW.id, wrong.encode()))
-    assert check_escrows(altered(world.version, Table.ESCROWS, ESCROW.id, None))
+        assert check_encumbrances(CATALOGUE, altered(world.version, Table.ESCROWS, ESCROW.id, wrong.encode()))
+    assert check_encumbrances(CATALOGUE, altered(world.version, Table.ESCROWS, ESCROW.id, None))
     key = encumbrance_key(BOND, ALICE, ESCROW.id)
     fewer = Encumbrance(Bucket.ESCROWED, 299).encode()
-    assert check_escrows(altered(world.version, Table.ENCUMBRANCES, key, fewer))
+    assert check_encumbrances(CATALOGUE, altered(world.version, Table.ENCUMBRANCES, key, fewer))

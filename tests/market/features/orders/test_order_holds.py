@@ -7,7 +7,8 @@ import pytest
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.conditions import orders
 from p2pledger.market.conditions.held import holds_on
-from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, over_key, spots_of
+from p2pledger.market.conditions.order_effects import EVERYTHING, OrderOver
+from p2pledger.market.conditions.orders import OrderRow, over_key, spots_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power

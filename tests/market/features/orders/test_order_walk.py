@@ -12,9 +12,11 @@ from collections.abc import Callable
 
 import pytest
 
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.conditions.held import holds_on
-from p2pledger.market.conditions.orders import OrderOver, spots_of
-from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.conditions.order_effects import OrderOver
+from p2pledger.market.conditions.orders import spots_of
+from p2pledger.market.features.escrow.invariants import check_encumbrances
 from p2pledger.market.features.orders.invariants import check_orders
 from p2pledger.market.holdings.buckets import Spot, locked_by
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
@@ -187,7 +189,7 @@ class Walk:
     # Checks
 
     def check(self) -> None:
-        assert check_orders(self.world.version) == check_escrows(self.world.version) == []
+        assert check_orders(self.world.version) == check_encumbrances(CATALOGUE, self.world.version) == []
         for holder in self.accounts.values():
             for asset in ASSETS:
                 held: Counter[Spot] = Counter()

@@ -12,7 +12,8 @@ from collections.abc import Callable
 import pytest
 
 from p2pledger.market.conditions.held import holds_on
-from p2pledger.market.conditions.orders import OrderOver, OrderRow, OrderStatus, orders_over, over_key
+from p2pledger.market.conditions.order_effects import OrderOver
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, orders_over, over_key
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket

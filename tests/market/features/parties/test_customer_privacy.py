@@ -7,14 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import SubAccount
 from p2pledger.market.features.orders.reports import accounts_concerned
 from p2pledger.market.history.causes import causes_of
 from p2pledger.market.overview import views
-from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import NotEntitled
+from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.serving.queries import answer_about
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.messages import Query
@@ -83,7 +83,7 @@ def revealing_views(market, who):
             with suppress(PeerFault):
                 try:
                     answer = views.view(world.version, world.place, scope.key, name, arguments, scope)
-                except views.NoView as refusal:
+                except NoView as refusal:
                     answer = str(refusal).encode()
                 asked = encode(arguments)
                 is_given, is_told = (

@@ -7,11 +7,12 @@ from hypothesis import strategies as st
 from p2pledger.market.conditions.custody import allocated, beneficiaries_of, misallocations
 from p2pledger.market.conditions.holders import HolderSum, miscounts, sum_of
 from p2pledger.market.conditions.omnibus import HOUSE_RULE, in_proportion
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import (

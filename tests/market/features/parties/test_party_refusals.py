@@ -12,7 +12,7 @@ import pytest
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.instruments import holder_rules, listing
 from p2pledger.market.features.parties import claims, omnibus, permissions, registration
-from p2pledger.primitives.chain.transactions import Operation, Transfer
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Accredit,
@@ -41,7 +41,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.market.market_world import BOND, BOND_ACROSS, SHARE, World, account, founded, opened
 
 CSDC, CCDC, OPERATOR, REGULATOR, ISSUER, BROKER, ALICE, BOB, CAROL, DAVE, SSE = (

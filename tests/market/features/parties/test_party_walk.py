@@ -24,7 +24,7 @@ from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.conditions.permissions import is_permissioned
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
-from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Accredit,
@@ -54,7 +54,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account, founded, opened
 
 NOWHERE = asset_id("US5949181045@CSDC")

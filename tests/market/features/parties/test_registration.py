@@ -11,15 +11,9 @@ from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import RULES_VERSIONS
-from p2pledger.primitives.market.parties import (
-    AccountKind,
-    RegisterAccount,
-    RegisterParty,
-    Role,
-    RoleNumber,
-    Tier,
-)
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, RegisterParty, RoleNumber, Tier
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 from tests.market.market_world import BOND, World, account, founded
 
 LEI = "5493001KJTIIGC8Y1R12"

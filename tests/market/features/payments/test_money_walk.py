@@ -15,9 +15,10 @@ from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.money import Attestation, Money
 from p2pledger.market.features.links.rules import check_registers
 from p2pledger.market.features.payments.rules import Payment, PaymentStatus, Waiting, queue_of
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import Due, DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Define, Issue, Redeem, Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.links import LINK_OPERATIONS, AgreeLink, Cross, EndLink, Reconcile
 from p2pledger.primitives.market.money import (
     MONEY_OPERATIONS,

@@ -12,9 +12,10 @@ from p2pledger.market.features.payments.rules import (
     retry_payment,
     waiting_amount,
 )
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import DueItem, next_due_ms
 from p2pledger.primitives.chain.transactions import Define, Issue, Redeem, Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import (
     AuthoriseMoney,

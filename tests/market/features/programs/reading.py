@@ -6,8 +6,9 @@ from p2pledger.market.history.report import told
 from p2pledger.market.overview import views
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.programs import ProgramTrace
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.market.features.programs.assembly import word
 from tests.market.market_world import account
 from tests.market.small_market import key

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.client.api.program_calls import prepare_deployment
+from p2pledger.client.api.code.program_calls import prepare_deployment
 from p2pledger.client.programs.compiler import (
     SUPERSEDED_TEMPLATES,
     TEMPLATE_FOLDER,
@@ -19,10 +19,11 @@ from p2pledger.market.features.programs.host import SYSTEM_FUNCTIONS
 from p2pledger.market.features.programs.running import SCAN_GAS
 from p2pledger.market.gas import GasBudget
 from p2pledger.market.rule import Refused
+from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.bytecode import LEDGER_FUNCTIONS, Scan, scan_deployment, selectors_of
-from p2pledger.primitives.market.programs import MAX_CODE_BYTES, MAX_GAS, Allowance, DeployProgram
+from p2pledger.primitives.market.programs import MAX_CODE_BYTES, Allowance, DeployProgram
 from p2pledger.primitives.notation.values import Names
 from tests.market.features.programs import assembly as asm
 from tests.market.features.programs.assembly import SYSTEM, assemble

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import SetPolicy, Transfer
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.changes import SeatValidator
@@ -12,7 +13,8 @@ from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import SUSPENDED_POLICY, Policy
 from p2pledger.primitives.responses.keys import Recovery
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.market.closing import close
 from tests.market.features.governance.council import council, enact
 from tests.market.features.recovery.recoveries import ALICE, GUARDIANS, NEW, START, accounts, wait

@@ -13,7 +13,8 @@ from p2pledger.market.overview.views import view
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Issue, Redeem
 from p2pledger.primitives.market.restrictions import AcceptSale, OfferSale, ProposeDrag, RestrictTransfers
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.features.corporate_actions.reorganising import carry_out, price
 from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account, founded

@@ -7,11 +7,11 @@ from fractions import Fraction
 
 import pytest
 
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.restrictions.closing import PAGE
 from p2pledger.market.features.restrictions.rows import Phase, SaleRow, require_sale
 from p2pledger.market.reading.access import NoView
-from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Power

@@ -23,7 +23,7 @@ from p2pledger.market.features.repo.rows import RepoRow
 from p2pledger.market.features.retention import survey
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.holdings.buckets import Spot
-from p2pledger.market.overview import views
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, ServiceBond
@@ -168,7 +168,7 @@ def test_a_large_cycle_leaves_whole_to_its_readers_and_in_parts_from_the_state(w
         left.append(count(world, Entry))
         try:
             answers.append({line.reference for line in told(world, CycleLegs, "cycle_legs", "NET", 1, 0, b"").lines})
-        except views.NoView:
+        except NoView:
             assert count(world, CycleRow) == 1
     assert all(answers)
     assert any(0 < each < 360 for each in left)

@@ -7,7 +7,7 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.overview import views
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.rscoin import IssueRscoin, Note, OpenRscoinPeriod, RedeemRscoin
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.packing import unpack
 from tests.market.market_world import BASE_CASH, account, founded, key, with_money
 
 BANK, ICBC, CMBC, OWNER = account("pboc"), account("icbc"), account("cmbc"), key("alice").public_key

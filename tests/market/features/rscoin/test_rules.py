@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote
-from p2pledger.market.overview import views
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.changes import ExpelMember
 from p2pledger.primitives.market.money import Quarantine
@@ -105,7 +105,7 @@ def test_only_the_bank_reads_the_entries_of_a_closed_network():
     world = issued()
     close(world)
     assert len(asked(world, RscoinEntries, "rscoin_entries", BASE_CASH, 0).lines) == 1
-    with pytest.raises(views.NoView):
+    with pytest.raises(NoView):
         asked(world, RscoinEntries, "rscoin_entries", BASE_CASH, 0, by="carol")
 
 

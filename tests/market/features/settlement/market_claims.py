@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from p2pledger.market.features.settlement.market_claims import MarketClaim
+from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from tests.market.features.corporate_actions.servicing import announced
 from tests.market.market_world import BOND, CASH, SHARE, World

@@ -19,15 +19,16 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.holdings.queries import holding_of
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, delivery_versus_payment
+from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, delivery_versus_payment
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.small_market import header, key
 
 pytestmark = pytest.mark.slow

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.market.features.settlement.market_claims import MarketClaim
+from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.features.settlement.rows import Settlement, legs_of
 from p2pledger.market.features.settlement.settling import judge_instruction
 from p2pledger.market.holdings.flags import AssetFlag

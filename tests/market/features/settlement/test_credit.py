@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import _reference, core
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.market.catalogue import CATALOGUE
@@ -20,7 +21,7 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView
 from p2pledger.market.reading.indexes import request_indexing
-from p2pledger.market.reading.readers import NotEntitled, Reader
+from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.errors import PeerFault
@@ -31,7 +32,8 @@ from p2pledger.primitives.market.orders import Power, StopMarket
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses.credit import Limits
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.authority import by_authority
 from tests.market.closing import close

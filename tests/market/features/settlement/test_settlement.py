@@ -20,9 +20,10 @@ from p2pledger.market.features.settlement.rows import (
     Settlement,
 )
 from p2pledger.market.features.settlement.settling import simulate_settlement
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
     Affirm,

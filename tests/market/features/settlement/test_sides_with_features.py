@@ -15,8 +15,8 @@ from p2pledger.market.features.settlement.matching import rekeying
 from p2pledger.market.features.settlement.matching.placing import MAX_BARRED
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction
-from p2pledger.market.features.settlement.rows import NOVATED, InstructionRow, LegRow
-from p2pledger.market.overview.views import NoView
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.reading.access import NoView
 from p2pledger.market.rule import WorkMeter
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.work import MAX_EFFORT
@@ -41,6 +41,7 @@ from p2pledger.primitives.market.obligations import PayObligation
 from p2pledger.primitives.market.orders import Power, StopMarket
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.responses.fails import Penalties
+from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, Tasks
 from tests.market.authority import by_authority, release
 from tests.market.closing import close

@@ -33,10 +33,10 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     participants_of,
 )
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.holdings.pacing import pass_of
-from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS, CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.market.instructions import (
     INSTRUCTION_OPERATIONS,
@@ -54,6 +54,7 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS, PlaceOffer, TakeOffer, WithdrawOffer
+from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded
 from tests.market.trading import HOUR_MS, calendar, instruct, leg, offer
 

@@ -9,7 +9,6 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import Uncrossing, finished_order
 from p2pledger.market.features.instruments.mirrors import statements_of
-from p2pledger.market.features.netting.novation import NOVATED
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.market.holdings.buckets import Encumbrance
@@ -26,6 +25,7 @@ from p2pledger.primitives.market.reorganisations import ReorganisationKind as Ki
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.views import InstructionReasons
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.features.corporate_actions.open_trades import (

@@ -5,10 +5,10 @@ import pytest
 from p2pledger.engine.ledger.queries import check_native_supply, native_balance, stakes_owned_by
 from p2pledger.engine.ledger.tables import Account, Stake, Staked, Table
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.names import stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.schema.forms import Operation
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
 from tests.market.small_market import BOND, STRANGER, account, altered, key
 

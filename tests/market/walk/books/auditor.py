@@ -20,7 +20,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.market import agenda
-from p2pledger.market.catalogue import RULES
+from p2pledger.market.catalogue import HANDLERS, RULES
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.reorganisations import Converting
 from p2pledger.market.execution import transition
@@ -124,7 +124,7 @@ class Auditor:
         self._hash_locks = HashLocks(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
-        self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
+        self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in HANDLERS.items()}
         self._findings: list[str] = []
 
     @contextmanager

@@ -17,11 +17,12 @@ from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.rows import NOVATED, InstructionRow, LegRow, Settlement, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.obligations import SetOffObligations, WriteOffObligation
+from p2pledger.primitives.responses.matching import NOVATED
 from tests.market.walk.books.records import Block, name
 
 Route = tuple[bytes, bytes, bytes]

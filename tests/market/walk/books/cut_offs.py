@@ -19,7 +19,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import has_defaulted, market_of, next_cycle_ms
-from p2pledger.market.conditions.orders import rows_over
+from p2pledger.market.conditions.order_effects import rows_over
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.netting.admission import may_use_credit, settle_against_cap
 from p2pledger.market.features.netting.cycles import Cycle

@@ -19,13 +19,14 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.exchange import rows
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Encumbrance, Spot
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
     BookPhase,

@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow, Matched, Processing
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Origin
+from p2pledger.primitives.responses.matching import SUPERSEDED
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.records import Block, name
 

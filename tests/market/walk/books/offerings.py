@@ -12,9 +12,9 @@ from math import ceil, floor, gcd
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.offerings.rows import OfferingRow, Result, Status, campaign_of, subscriptions
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import (
     BidRate,
     LeaveCampaign,

@@ -28,12 +28,13 @@ from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.restrictions.rows import SaleRow
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.actions import WithdrawAction
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind

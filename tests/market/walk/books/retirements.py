@@ -20,6 +20,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market import agenda
+from p2pledger.market.catalogue import HANDLERS
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation, Step
 from p2pledger.market.features.governance.parameters import change_parameters
@@ -153,7 +154,7 @@ def _stops_earlier(twin: core.Version, version: core.Version, at: Header, spec: 
 
 
 def _tasks_run(version: core.Version, at: Header, spec: Chainspec) -> list[tuple]:
-    ran, handlers = [], agenda.HANDLERS
+    ran, handlers = [], HANDLERS
 
     def run(kind, books, place, reference):
         ran.append((kind, reference))

@@ -10,10 +10,10 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.corporate_actions import RecordDay
 from p2pledger.market.conditions.parties import SubAccountByOmnibus
 from p2pledger.market.conditions.reorganisations import converting_assets
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueItem, Postponed
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, StopMarket
 from p2pledger.primitives.market.parties import Allocate
 from tests.market.market_world import HOUR_MS

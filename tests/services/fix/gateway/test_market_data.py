@@ -7,8 +7,9 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client
 from p2pledger.cluster.readers import decision
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.services.fix.gateway import inquiries, market, market_data
 from p2pledger.services.fix.message import Message
 from p2pledger.services.fix.session import Session

@@ -8,7 +8,7 @@ import trio
 
 from p2pledger import Cluster
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.bulk import BulkCalls
+from p2pledger.client.api.features.bulk import BulkCalls
 from p2pledger.services.fix.gateway import inquiries, mass_cancel
 from p2pledger.services.fix.gateway.mass_cancel import MassCancel
 from p2pledger.services.fix.gateway.rounds import Rounds

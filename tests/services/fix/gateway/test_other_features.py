@@ -11,7 +11,7 @@ import trio
 from p2pledger import Cluster
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.transaction_lookup import classify_refusal
+from p2pledger.client.api.reading.transaction_lookup import classify_refusal
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Pay

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.client.api.client import Client, Submission
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.sending.submissions import Submission
 from p2pledger.engine.rpc.send_window import MIN_WINDOW
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.fix.gateway import intake

@@ -8,9 +8,10 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.index import IndexClient, connect_index
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.index import IndexClient, connect_index
 from p2pledger.engine.node import recent_streams
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names

@@ -12,9 +12,10 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.client.programs.compiler import template
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.directory.config import load_config
 from p2pledger.market.index.past import Past
-from p2pledger.services.web.launcher import address_in, folder_of
+from p2pledger.services.web.launcher import address_in
 from p2pledger.services.web.programs import program, program_calls
 from p2pledger.services.web.read_context import ReadContext
 from tests.cli.conftest import p2pledger as p2pledger

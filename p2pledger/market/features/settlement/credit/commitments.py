@@ -17,11 +17,10 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -32,12 +31,11 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["CommitmentRow", "Position", "end_for_order", "open_position", "return_due", "return_unused"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,6 +190,3 @@ def end_for_order(books: Books, block: BlockContext, reference: bytes) -> None:
     position, row = _named(books, reference)
     position.write(books, _ended(books, row))
     position.give_back(books, block, row, position.units(books, row), Order.code)
-
-
-add_released_names(__name__)

@@ -19,13 +19,11 @@ from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, 
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.amounts import amount_text
-
-__all__ = ["RULES"]
 
 
 def _require_grantor(books: Books, kind: LimitKind, grantor: bytes, account: bytes) -> None:

@@ -24,7 +24,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final, TypeVar
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.limits import KINDS, LimitRow, leg_limit_key, limits_over, require_within
@@ -52,8 +51,6 @@ from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
-
-__all__ = ["UseRow", "committed_to", "draw_commitments", "free_credit", "pass_credit", "use_commitments", "use_limits"]
 
 _Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
 _MAX_FURTHER: Final = 32
@@ -445,6 +442,3 @@ def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
                 assert limit is not None, "the state is broken: a trade uses a limit that is not there"
                 books.put(LimitRow, key, _freed(limit, amount))
         _put_use(books, identifier, index, _NO_USE)
-
-
-add_released_names(__name__)

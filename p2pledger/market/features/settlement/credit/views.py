@@ -20,12 +20,10 @@ from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.credit import LimitKind
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.responses.credit import MAX_CHECKS, ChecksAnswer, CheckVerdict, LimitLine, Limits
 from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.amounts import amount_text
-
-__all__ = ["check_trades", "limit_tasks", "limits"]
 
 
 def limits(read: Reading, fields: Fields) -> Limits:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import has_role, holder_of, same_party
@@ -46,9 +45,9 @@ from p2pledger.market.rule import BlockContext, Refused, require_account, requir
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
 
 
 def take_legs(
@@ -145,6 +144,3 @@ def _require_valid_place(books: Books, identifier: bytes, row: InstructionRow) -
         raise Refused(Reason.BAD_LEGS, "only a firm's side in one security names a place of trade")
     if row.venue and not has_role(books, row.venue, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "the place of trade is no venue")
-
-
-add_released_names(__name__)

@@ -57,7 +57,6 @@ from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
     NEVER,
     REJECTED_BY_PARTICIPANT,
-    SUPERSEDED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -96,12 +95,10 @@ from p2pledger.primitives.market.instructions import (
     SetHold,
     terms_digest,
 )
-from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import IN_DOUBT
+from p2pledger.primitives.responses.matching import IN_DOUBT, SUPERSEDED
 from p2pledger.primitives.schema.forms import Operation
-
-__all__ = ["RULES"]
+from p2pledger.primitives.schema.properties import Role
 
 _NAMING: Final = attrgetter("reference", "venue", "otc")
 

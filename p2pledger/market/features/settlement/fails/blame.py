@@ -26,12 +26,13 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, Pen
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, deliveries_of
 from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.rows import LegRow
-from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.flags import AssetFlag, asset_flags
 from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind
 
 

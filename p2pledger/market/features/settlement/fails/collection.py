@@ -14,7 +14,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
@@ -29,8 +28,6 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
-
-__all__ = ["after_cut_off_ms", "collect_penalties", "debts_of", "note_debt"]
 
 DEBTS_AT_ONCE: Final = 64
 
@@ -169,6 +166,3 @@ def note_payment(books: Books, key: bytes, debt: Debt, penalty: Penalty, amount:
     books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))
     if penalty.paid + amount == penalty.amount:
         books.put(Debt, key, None)
-
-
-add_released_names(__name__)

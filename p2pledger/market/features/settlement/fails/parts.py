@@ -15,7 +15,6 @@ from collections.abc import Iterable, Sequence
 from fractions import Fraction
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.custody import allocated
@@ -43,18 +42,6 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.amounts import amount_text
-
-__all__ = [
-    "PartialConsent",
-    "Pieces",
-    "Trade",
-    "add_piece",
-    "cut_off_part",
-    "greatest_part",
-    "pass_consent",
-    "require_consent",
-    "trade_of",
-]
 
 _MOST_LEGS: Final = 16
 _REFERENCE_BYTES: Final = 35
@@ -297,6 +284,3 @@ def write_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Seque
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
     digest = legs_digest((Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs), terms)
     books.put(InstructionRow, identifier, replace(row, leg_count=len(legs), legs_there=len(legs), legs_digest=digest))
-
-
-add_released_names(__name__)

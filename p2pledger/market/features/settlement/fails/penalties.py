@@ -19,7 +19,6 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
@@ -27,7 +26,8 @@ from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.exemptions import PastExemption, cannot_move, could_not_move, had_ended_freeze
 from p2pledger.market.conditions.markets import market_of
-from p2pledger.market.conditions.orders import OrderRow, rows_over
+from p2pledger.market.conditions.order_effects import rows_over
+from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.charges import legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.credit.usage import commitments_of, committed_to
@@ -69,8 +69,6 @@ from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import NO_RATE
-
-__all__ = ["assess_penalties", "note_fail", "note_part"]
 
 _YEAR_DAYS: Final = 360
 
@@ -422,6 +420,3 @@ def _charged(books: Books, block: BlockContext, calendar: CalendarRow, identifie
     if charged.amount:
         note_debt(books, block, calendar.name, identifier, penalty)
     return charged
-
-
-add_released_names(__name__)

@@ -14,8 +14,6 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import since
 
-__all__ = ["Debt", "Mandate", "Penalty", "PenaltyStatus", "day_prefix", "mandate_id"]
-
 
 @added_in(5, "LATE")
 class PenaltyStatus(IntEnum):

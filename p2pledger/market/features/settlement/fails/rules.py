@@ -39,7 +39,6 @@ from p2pledger.market.features.settlement.queue.rules import SetPriorityRule
 from p2pledger.market.features.settlement.queue.waking import requeue_all
 from p2pledger.market.features.settlement.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.rows import (
-    ALLOCATED,
     InstructionRow,
     IsoReason,
     LegRow,
@@ -69,11 +68,10 @@ from p2pledger.primitives.market.fails import (
 )
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import ALLOCATED
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
-
-__all__ = ["ALLOCATED", "RULES"]
 
 _LEAST_RETRY_MINUTES: Final = 5
 

@@ -14,8 +14,6 @@ from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.schema.forms import since
 
-__all__ = ["CategoryRow", "FailRulesRow", "daily_rate", "fail_rules_of", "next_attempt_ms"]
-
 _MINUTE_MS: Final = 60_000
 
 

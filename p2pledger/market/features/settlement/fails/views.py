@@ -34,8 +34,6 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["buy_in_tasks", "debt_tasks", "fail_rules", "penalties", "price_tasks"]
-
 
 def fail_rules(read: Reading, fields: Fields) -> FailRules:
     """A market's rules for late trades: penalty rates, retries and the buy-in day."""

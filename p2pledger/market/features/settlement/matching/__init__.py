@@ -17,12 +17,3 @@ late_sides.py        sides that match after a reorganisation
 bare_affirmation.py  an affirmation that names no booking
 near_matches.py      the instructions that such an affirmation may repeat
 """
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-__all__: list[str] = []
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

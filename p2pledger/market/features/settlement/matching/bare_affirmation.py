@@ -33,7 +33,6 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 )
 from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
-    SUPERSEDED,
     InstructionRow,
     IsoReason,
     Processing,
@@ -46,6 +45,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import SUPERSEDED
 
 
 def match_affirmed(

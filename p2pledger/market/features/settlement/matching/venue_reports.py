@@ -58,7 +58,6 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.record import TradeId, TradeRecord, load_trade, record_of
 from p2pledger.market.features.settlement.rows import (
-    BOOKED_BY_FIRMS,
     MAX_UNMATCHED_DAYS,
     REPEATS_TRADE,
     TOO_MANY_SIDES,
@@ -81,7 +80,7 @@ from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import IN_DOUBT
+from p2pledger.primitives.responses.matching import BOOKED_BY_FIRMS, IN_DOUBT
 from p2pledger.primitives.text.dates import DAY_MS
 
 

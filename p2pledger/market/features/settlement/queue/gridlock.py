@@ -34,13 +34,14 @@ from p2pledger.market.features.settlement.queue.rows import (
 from p2pledger.market.features.settlement.queue.serving import gives_way
 from p2pledger.market.features.settlement.rows import Moment, legs_of, require_instruction, with_due
 from p2pledger.market.features.settlement.settling import as_locked, judge_instruction, mark_settled
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 
 _Shortfalls = dict[tuple[bytes, bytes], int]
 """Missing units, by account and asset."""

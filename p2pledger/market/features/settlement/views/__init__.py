@@ -13,12 +13,3 @@ break_pairing.py      pairs those instructions
 reports.py            entries in tasks, statements, exposure and the cash ladder
 causes.py             the business causes of movements
 """
-
-from typing import TYPE_CHECKING
-
-from p2pledger._compat.imports import moved_names
-
-__all__: list[str] = []
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

@@ -6,15 +6,14 @@ import re
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.market_claims import MarketClaim
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, reference_of_side
-from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import Delivery, ExecutedBlock, Explanation, LegCauses, action_text, delivery_of
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import asset_text

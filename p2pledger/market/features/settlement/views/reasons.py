@@ -35,10 +35,8 @@ from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS,
 from p2pledger.market.features.settlement.obstacles import obstacle_of
 from p2pledger.market.features.settlement.queue.views import priority_text
 from p2pledger.market.features.settlement.rows import (
-    BOOKED_BY_FIRMS,
     LINK_REFUSED,
     REJECTED_BY_PARTICIPANT,
-    SUPERSEDED,
     InstructionRow,
     IsoReason,
     LegRow,
@@ -56,11 +54,10 @@ from p2pledger.market.reading.shortfalls import lacks_text
 from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.responses.matching import BOOKED_BY_FIRMS, SUPERSEDED
 from p2pledger.primitives.responses.views import ShortLine, SideLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
-
-__all__ = ["COUNTERPARTY_CODES", "MEANINGS", "Standing", "moved_text"]
 
 COUNTERPARTY_CODES: Final[Mapping[str, str]] = MappingProxyType({"LACK": "CLAC", "MONY": "CMON", "PREA": "PRCY"})
 """Maps the reason code that the blocking side sees to the code that its counterparty sees."""

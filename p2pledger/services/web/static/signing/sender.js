@@ -1,4 +1,4 @@
-// Builds, signs and submits transactions and approval requests. It follows client/api/approvals.py.
+// Builds, signs and submits transactions and approval requests. It follows client/api/drafting/approvals.py.
 
 import { Problem, get, send } from "../api.js";
 import { signatureFor, signer } from "../keys.js";

@@ -1,1 +1,0 @@
-from p2pledger.client.api.program_results import *

@@ -1,1 +1,0 @@
-from p2pledger.lab.bench.predict.placement import *

@@ -1,1 +1,0 @@
-from p2pledger.engine.network.tracing import *

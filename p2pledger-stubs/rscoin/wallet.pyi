@@ -1,1 +1,0 @@
-from p2pledger.services.rscoin.wallet import *

@@ -1,0 +1,1 @@
+"""Checks before signing, for mistakes that the ledger cannot recognise."""

@@ -1,0 +1,86 @@
+"""Compares a draft with the bookings of its signers, and refuses a deal that may repeat one of them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from itertools import product
+from typing import Final
+
+from p2pledger.client.api.client import Client
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.drafts import ExecuteDraft, encode_operations
+from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, Reason, reason_message
+from p2pledger.primitives.responses.bookings import BookingWarning
+from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.text.display import escape_invisible
+
+_MAX_QUERIED_OPERATIONS: Final = 256
+_SEPARATE_HINT: Final = "If it is a further deal, say so with --separate or separate=True"
+
+
+async def report_bookings(
+    client: Client, operations: Sequence[Operation], signers: Iterable[bytes], warn: Callable[[str], None]
+) -> list[BookingWarning]:
+    """Report and return the warnings for the signers whose bookings this client may read."""
+    found: list[BookingWarning] = []
+    for signer, batch in product(signers, encode_deals(operations)):
+        try:
+            found += (await client.booking_warnings(signer, batch)).statement.lines
+        except RequestFailed as error:
+            if error.code not in ("not_entitled", "unknown_view", "unknown_account"):
+                raise
+    for sentence in dict.fromkeys(each.sentence for each in found if each.sentence):
+        warn(escape_invisible(sentence))
+    return found
+
+
+def encode_deals(operations: Sequence[Operation]) -> list[tuple[bytes, ...]]:
+    """Return the operations for each query of ``booking_warnings``. A long draft needs one query for each deal."""
+    groups: defaultdict[bytes, list[Operation]] = defaultdict(list)
+    for each in operations:
+        deal = getattr(each, "instruction", b"") or getattr(each, "id", b"")
+        groups[deal if len(operations) > _MAX_QUERIED_OPERATIONS else b""].append(each)
+    return [encode_operations(each[:_MAX_QUERIED_OPERATIONS]) for each in groups.values() if _may_have_deal(each)]
+
+
+def _may_have_deal(operations: Sequence[Operation]) -> bool:
+    names = {operation_name(type(each)) for each in operations}
+    return names >= {"instruct", "affirm"} or not names.isdisjoint(("open_repo", "agree_contract"))
+
+
+def require_new_in_file(operations: Sequence[Operation], warnings: Iterable[BookingWarning]) -> None:
+    """Raise InvalidInput ``already_booked`` if a draft file equals another deal, or resembles a signer's booking."""
+    is_posted = any(isinstance(each, ExecuteDraft) for each in operations)  # The ledger compares its bookings.
+    for each in warnings:
+        if each.is_unattributed or (each.equal and not is_posted):
+            raise _already_booked(each, ALREADY_BOOKED_HINT)
+        if each.sentence:
+            raise _may_be_booked(each)
+
+
+async def require_no_rival(client: Client, operations: Sequence[Operation], signer: bytes) -> None:
+    """Raise InvalidInput ``already_booked`` if another party's draft resembles a booking of the signer's firm."""
+    for each in await report_bookings(client, operations, [signer], lambda sentence: None):
+        if each.sentence:
+            raise _may_be_booked(each)
+
+
+async def require_no_unattributed(client: Client, operations: Sequence[Operation], account: bytes) -> None:
+    """Raise InvalidInput ``already_booked`` for an equal deal that the ledger would miss, as one from a file."""
+    for each in await report_bookings(client, operations, [account], lambda sentence: None):
+        if each.is_unattributed:
+            raise _already_booked(
+                each, "Decline this draft if it is posted. A party to a further deal posts it with --separate"
+            )
+
+
+def _already_booked(warning: BookingWarning, hint: str) -> InvalidInput:
+    what = reason_message(Reason.ALREADY_BOOKED).rstrip(".")
+    return InvalidInput(what, why=warning.equal, hint=hint, code="already_booked")
+
+
+def _may_be_booked(warning: BookingWarning) -> InvalidInput:
+    why = escape_invisible(". ".join(filter(None, (warning.equal, warning.sentence))))
+    return InvalidInput("the deal may be booked already", why=why, hint=_SEPARATE_HINT, code="already_booked")

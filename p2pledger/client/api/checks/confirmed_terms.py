@@ -1,0 +1,33 @@
+"""The checks of new operations against the ledger's records, which commands, the library and scenarios share."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.primitives.schema.forms import Operation
+
+ANNOUNCING: Final = frozenset({"AnnounceAction", "AnnounceReorganisation", "CallVote", "OpenCampaign", "OpenOffering"})
+PRICING: Final = frozenset({"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote"})
+"""The operations are recognised by name, so that a transfer loads neither their schemas nor their checks."""
+
+
+async def with_confirmed_terms(
+    client: Client, operations: Sequence[Operation], written: Sequence[Mapping[str, Any]]
+) -> list[Operation]:
+    """Return the operations of one transaction, which were parsed from ``written``, ready to be signed.
+
+    Raises InvalidInput ``identifier_used`` or ``risk_not_accepted``.
+    """
+    kinds = {type(each).__name__ for each in operations}
+    if not PRICING.isdisjoint(kinds):
+        from p2pledger.client.api.checks.unit_prices import confirm_unit_prices
+
+        await confirm_unit_prices(client, operations)
+    if not ANNOUNCING.isdisjoint(kinds):
+        from p2pledger.client.api.checks.announcements import with_checked_announcements
+
+        return await with_checked_announcements(client, operations, written)
+    return list(operations)

@@ -1,0 +1,108 @@
+"""Checks hash locks where the ledger cannot.
+
+A block publishes a claim's secret even if it refuses the claim. The lock's owner can then take the other side of the
+trade, and keep its own. Older rules also do not check a new lock's beneficiary.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import sha256
+from typing import TYPE_CHECKING, Final, cast
+
+from p2pledger.client.api.checks.upgrade_risks import confirm_risk
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import time_text
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
+    from p2pledger.primitives.schema.forms import Operation
+
+OPEN_ESCROW: Final = "OpenEscrow"
+FULFIL_ESCROW: Final = "FulfilEscrow"
+"""The operations are recognised by name, to avoid importing their module."""
+_CLAIM_MARGIN_MS: Final = 60_000
+"""A claim must have this long to become final. A longer margin would stop claims of secrets that are public."""
+_IF_PUBLIC: Final = "That does no harm if the secret is public already"
+_BARS: Final = (Reason.INELIGIBLE, Reason.HOLDER_LIMIT, Reason.NOT_PERMITTED)
+
+
+async def require_deliverable(client: Client, operations: Sequence[Operation], keypairs: Sequence[Keypair]) -> None:
+    """Raise InvalidInput, with the ledger's reason as its code, if a new hash lock could be claimed but not delivered.
+
+    The node rehearses the opening and fulfilment of an escrow without the lock, in a transaction that it cannot submit.
+    """
+    escrows = [cast("OpenEscrow", each) for each in operations if type(each).__name__ == OPEN_ESCROW]
+    locks = [each for each in escrows if each.preimage_hash]
+    if not locks or await client.signing_clock.is_in_force(Gate.ESCROWS_CHECK_BENEFICIARY):
+        return
+    from p2pledger.primitives.market.escrow import FulfilEscrow
+
+    for lock in locks:
+        unlocked = replace(lock, preimage_hash=b"", signers=(), threshold=0, after_ms=1, after_height=0)
+        trial = replace(await client.draft((unlocked, FulfilEscrow(lock.id, ())), lock.account), valid_until=0)
+        for line in (await client.rehearse([trial.sign(keypairs)], client.signing_clock.now_ms())).lines:
+            if line.operation == 1 and line.code in _BARS:
+                raise InvalidInput(
+                    "the beneficiary may not receive these units, so the hash lock was not opened",
+                    why=line.rule,
+                    code=Reason(line.code).title,
+                )
+
+
+async def confirm_claims(
+    client: Client, operations: Sequence[Operation], payer: bytes = b"", keypairs: Sequence[Keypair] = ()
+) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if a transaction would publish a secret, but may not claim its lock.
+
+    The secret stays in the client. With the transaction's payer and keys, the lock's other conditions are checked too.
+    """
+    names = [type(each).__name__ for each in operations]
+    if not {FULFIL_ESCROW, "PostDraft"}.intersection(names) or "ExecuteDraft" in names:  # Its posting has published it.
+        return
+    from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
+
+    try:
+        expanded = list(with_drafts_expanded(operations))
+    except PeerFault as error:
+        raise InvalidInput("the posted draft has a malformed operation", why=error.what, code="bad_field") from None
+    fulfilments = [cast("FulfilEscrow", each) for each in expanded if type(each).__name__ == FULFIL_ESCROW]
+    claims = [each for each in fulfilments if each.preimage]
+    for claim in claims:
+        if cause := await _find_obstacle(client, claim, payer, keypairs, is_alone=len(claims) == len(expanded)):
+            confirm_risk(f"the secret would become public, but may not claim its escrow: {cause}", _IF_PUBLIC)
+
+
+async def _find_obstacle(
+    client: Client, claim: FulfilEscrow, payer: bytes, keypairs: Sequence[Keypair], *, is_alone: bool
+) -> str:
+    try:
+        lock = (await client.hash_lock(claim.escrow)).statement
+    except RequestFailed as error:
+        if error.code != "unknown_escrow":
+            raise
+        return error.what
+    if sha256(claim.preimage).digest() != lock.preimage_hash:
+        return "it is not the secret of this hash lock"
+    if lock.status in ("claimed", "fulfilled"):
+        return ""
+    if lock.status != "open":
+        return f"the hash lock's status is {lock.status}"
+    await client.signing_clock.signing_times()  # It reads the node's clock.
+    now_ms = client.signing_clock.now_ms()
+    if lock.expires_ms < now_ms + _CLAIM_MARGIN_MS:
+        return f"its deadline, {time_text(lock.expires_ms)}, has passed or is less than a minute away"
+    if not is_alone:
+        return "the claim is not sent alone, and any refused operation undoes it"
+    if keypairs:  # The ledger checks the secret last, so a rehearsal without it shows the other conditions.
+        trial = replace(await client.draft([replace(claim, preimage=b"")], payer), valid_until=0)
+        for line in (await client.rehearse([trial.sign(keypairs)], now_ms)).lines:
+            if line.code == Reason.CONDITIONS_UNMET and line.rule != "preimage":
+                return f"its condition '{line.rule}' is not met"
+    return ""

@@ -1,0 +1,96 @@
+"""Lets a cancelled instruction enter again, and refuses a repeat that the ledger would not know by its identifier.
+
+An instruction with a common reference has the salt of its first entry when it is parsed
+(``primitives/market/repeats.py``). A stale or withheld answer leaves that salt, which can only cause a refusal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.repeats import MAX_ENTRIES, entry_salt
+from p2pledger.primitives.responses.matching import SUCCEEDED, InstructionEntries, InstructionEntry
+
+_MAX_QUERIED_LEGS: Final = 512
+_FIRST_ENTRY: Final = InstructionEntry(0, "new", b"")
+_UNANSWERED: Final = ("not_entitled", "too_many_rows")
+
+
+async def fetch_entries(client: Queries, instructions: Sequence[Instruct]) -> list[InstructionEntry]:
+    """Return what the ledger knows of each instruction, with one query for many.
+
+    Raises RequestFailed ``unknown_view`` at a node of an earlier release.
+    """
+    entries: list[InstructionEntry] = []
+    for batch in _batches(instructions):
+        operations = tuple(encode(each.values()) for each in batch)
+        try:
+            entries += (await client.view(InstructionEntries, "instruction_entries", operations)).statement.lines
+        except RequestFailed as error:
+            if error.code == "unknown_view":
+                error.what = f"the node cannot check whether instruction {batch[0].reference} was entered before"
+                error.why = "its release lacks the view instruction_entries"
+            if error.code not in _UNANSWERED:
+                raise
+            for each in batch:  # The others may have an answer.
+                entries += await fetch_entries(client, [each]) if len(batch) > 1 else [_FIRST_ENTRY]
+    return entries
+
+
+def _batches(instructions: Sequence[Instruct]) -> Iterator[list[Instruct]]:
+    batch, leg_count = list[Instruct](), 0
+    for each in instructions:
+        size = max(2, len(each.legs))
+        if batch and leg_count + size > _MAX_QUERIED_LEGS:
+            yield batch
+            batch, leg_count = [], 0
+        batch.append(each)
+        leg_count += size
+    if batch:
+        yield batch
+
+
+async def as_next_entry(client: Queries, instruction: Instruct, entry: InstructionEntry) -> Instruct:
+    """Return an instruction with the salt of its first entry that was not cancelled.
+
+    Raises InvalidInput ``identifier_used`` if the ledger has it under another salt.
+    """
+    if entry.status == "entered_otherwise":
+        what = f"instruction {instruction.reference} was entered before, as {entry.instruction.hex()[:16]}"
+        hint = "Do not send it again. Only a further trade gets another reference"
+        raise InvalidInput(what, hint=hint, code="identifier_used")
+    number = entry.number
+    if entry.status == "retired" and number + 1 < MAX_ENTRIES and await _was_cancelled(client, entry.instruction):
+        number += 1
+    return replace(instruction, salt=entry_salt(instruction, number))
+
+
+async def _was_cancelled(client: Queries, retired: bytes) -> bool:
+    """Ask an index whether a retired instruction ended without effect. Without an index, it counts as settled."""
+    try:
+        found = (await client.instruction(retired)).statement
+    except RequestFailed as error:
+        if error.code not in ("retired", "unknown_instruction"):
+            raise
+        return False
+    if found.line.processing not in ("cancelled", "rejected") or found.line.rule in SUCCEEDED:
+        return False
+    return not any([await _exists(client, part_id(each, 1)) for each in (retired, found.pair) if each])
+
+
+async def _exists(client: Queries, identifier: bytes) -> bool:
+    try:
+        await client.instruction(identifier)
+    except RequestFailed as error:
+        if error.code not in ("retired", "unknown_instruction"):
+            raise
+        return error.code == "retired"
+    return True

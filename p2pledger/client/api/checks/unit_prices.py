@@ -1,0 +1,106 @@
+"""Refuses a bond's price that looks like a percentage of its face value, where the ledger reads the price of one unit.
+
+With a face value of 1, a published 99.5 would value collateral a hundred times too high. With a face value of 1,000, a
+quote of 99.5 would sell for a tenth.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from decimal import Decimal, InvalidOperation
+from typing import TYPE_CHECKING, Final
+
+from p2pledger.client.api.checks.upgrade_risks import confirm_risk
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.codec import decode
+from p2pledger.primitives.decimals import EXACT
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.board import SendQuote
+from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
+from p2pledger.primitives.market.instruments import Describe
+from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering
+from p2pledger.primitives.names import asset_id, asset_text, is_valid_isin
+from p2pledger.primitives.responses.face_values import FaceValueList
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.schema.amendments import term_fields
+from p2pledger.primitives.text.prices import price_text
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.primitives.schema.forms import Operation
+
+_MAX_PERCENT: Final = 200
+_MIN_PERCENT: Final = 20
+"""Below it, a price that is small against the face value is taken to be that of a defaulted bond."""
+_MAX_FACTOR: Final = 5
+"""How far a price may be from the face value without a doubt."""
+
+
+async def confirm_unit_prices(client: Client, operations: Sequence[Operation]) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` for a price that looks like a percentage, or log an accepted one."""
+    for risk in await find_percent_prices(client, operations):
+        confirm_risk(risk, "Give the price of one unit")
+
+
+async def find_percent_prices(client: Client, operations: Sequence[Operation]) -> list[str]:
+    """Return a warning for each price that looks like a percentage. It takes at most two requests."""
+    prices = [found for each in operations if (found := _price_in(each)) and found[1] <= _MAX_PERCENT]
+    if not prices:
+        return []
+    assets = list({asset for asset, _ in prices})
+    answers = await client.read_shared(ViewAnswer, [("view", ("face_values", (asset, b""))) for asset in assets])
+    face_values: dict[bytes, Decimal] = {}
+    for answer in answers:
+        if isinstance(answer, RequestFailed):
+            raise answer
+        face_values |= {line.asset: Decimal(line.face_value) for line in unpack(FaceValueList, answer.statement).lines}
+    doubtful = [
+        (asset, price, face)
+        for asset, price in prices
+        if (face := face_values.get(asset)) and _looks_like_percent(price, face)
+    ]
+    shares = await _find_ordinary_shares(client, list({asset for asset, _, _ in doubtful})) if doubtful else set()
+    return [
+        f"{price} is read as the price of one unit of {asset_text(asset)}, whose face value is {face:f}; "
+        f"{price}% of that is {EXACT.multiply(price, face).scaleb(-2, EXACT).normalize(EXACT):f}"
+        for asset, price, face in doubtful
+        if asset not in shares
+    ]
+
+
+async def _find_ordinary_shares(client: Client, assets: Sequence[bytes]) -> set[bytes]:
+    """Their prices are unrelated to their par values. A preferred share can be quoted in percent, like a bond."""
+    from p2pledger.client.api.preparing.amendments import fetch_all_terms
+
+    at = [term.name for term in term_fields(Describe)].index("cfi")
+    answers = await fetch_all_terms(client, [(Describe, (asset,)) for asset in assets])
+    return {
+        asset
+        for asset, versions in zip(assets, answers, strict=True)
+        if not isinstance(versions, RequestFailed)
+        for version in versions
+        if str(decode(version[at], limit_bytes=len(version[at]), what="cfi")).startswith("ES")
+    }
+
+
+def _looks_like_percent(price: Decimal, face_value: Decimal) -> bool:
+    return price > EXACT.multiply(face_value, _MAX_FACTOR) or (
+        price >= _MIN_PERCENT and EXACT.multiply(price, _MAX_FACTOR) < face_value
+    )
+
+
+def _price_in(operation: Operation) -> tuple[bytes, Decimal] | None:
+    """Return the security and the price of one unit that an operation states, if any."""
+    if isinstance(operation, SendQuote | OpenOffering | OpenCampaign):
+        return operation.security, Decimal(price_text(operation.price))
+    if not isinstance(operation, PublishValue | CorrectValue):
+        return None
+    name = operation.name.partition("/")[0]
+    if not is_valid_isin(name.partition("@")[0]):
+        return None
+    try:
+        asset, value = asset_id(name), Decimal(operation.value)
+    except (InvalidInput, InvalidOperation):  # It names no asset, or the ledger refuses its value.
+        return None
+    return (asset, value) if value.is_finite() else None

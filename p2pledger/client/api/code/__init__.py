@@ -1,0 +1,1 @@
+"""Calls and queries of users' code: programs, and the network's application."""

@@ -1,0 +1,1 @@
+"""Transactions that wait for signatures: draft files, posted drafts and approval requests."""

@@ -1,0 +1,117 @@
+"""Stamps drafts, so that each settles once by any route (``market/features/drafts/stamps.py``).
+
+Before rules version 10 there are no stamps. The client then refuses a draft that it finds on another route.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.sending.clocks import read_node_clock
+from p2pledger.client.api.sending.key_routes import find_requests
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
+from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, STAMP_LIFETIME_DAYS, StampDraft
+from p2pledger.primitives.market.escrow import FulfilEscrow
+from p2pledger.primitives.market.parties import RegisterParty
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import time_text
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafting.drafts import Draft
+
+Route: TypeAlias = Literal["file", "posting", "request"]
+
+_MAX_CLOCK_SKEW_MS: Final = 60_000
+_NEW_DRAFT: Final = "Make a new draft"
+
+
+def _needs_stamp(operations: Sequence[Operation]) -> bool:
+    """Return whether a draft could take effect twice, or be outdated by a reorganisation.
+
+    Answers to drafts and requests name their subject, and a call of the application has no second route. Votes,
+    claims of escrows and registrations count once, and some are recognised only if they stand alone.
+    """
+    if any(isinstance(each, (*DRAFT_OPERATIONS, *APPROVAL_OPERATIONS, CallApplication)) for each in operations):
+        return False
+    return not all(each.is_urgent or isinstance(each, FulfilEscrow | Open | RegisterParty) for each in operations)
+
+
+async def with_stamp(client: Client, operations: Sequence[Operation]) -> Sequence[Operation]:
+    """Return a draft's operations with a new stamp, if they need one and the rules have stamps."""
+    if not _needs_stamp(operations) or isinstance(operations[-1], StampDraft):
+        return operations
+    clock = await read_node_clock(client)
+    if clock is None or not StampDraft.exists_in(clock.rules_version):
+        return operations
+    return *operations, StampDraft(os.urandom(16), clock.time_ms)
+
+
+async def require_usable(client: Client, draft: Draft, route: Route) -> None:
+    """Raise InvalidInput unless it is safe to agree to a draft on this route.
+
+    Its author could gain by omitting or postdating the stamp, so each signer checks that.
+    """
+    body = draft.transaction
+    if not _needs_stamp(body.operations):
+        return
+    clock, stamp = await read_node_clock(client), body.operations[-1]
+    if clock is None or not StampDraft.exists_in(clock.rules_version):
+        await require_single_route(client, draft, route)
+    elif not isinstance(stamp, StampDraft):
+        why = "it could settle twice, or after a split in the new units"
+        raise InvalidInput("the draft has no stamp", why=why, hint=_NEW_DRAFT, code="unstamped_draft")
+    elif stamp.made_ms > clock.time_ms + _MAX_CLOCK_SKEW_MS:
+        what = f"the draft is dated in the future, at {time_text(stamp.made_ms)}"
+        raise InvalidInput(what, hint=_NEW_DRAFT, code="unstamped_draft")
+    elif stamp.expires_ms < clock.time_ms:
+        why = f"it was made more than {STAMP_LIFETIME_DAYS} days ago"
+        raise InvalidInput("the draft has expired", why=why, hint=_NEW_DRAFT, code="expired")
+    else:
+        from p2pledger.client.api.checks.void_drafts import require_present_units
+
+        await require_present_units(client, body.operations)
+
+
+async def require_single_route(client: Client, draft: Draft, route: Route) -> None:
+    """Raise InvalidInput ``other_route`` if a draft without a stamp is pending or has settled on another route."""
+    body = draft.transaction
+    if not _needs_stamp(body.operations) or isinstance(body.operations[-1], StampDraft):
+        return
+    if route != "file":
+        [receipt] = (await client.lookup([(body.valid_until, draft.id)])).lines
+        if receipt and not receipt.code:
+            raise _other_route_error(f"has settled as transaction {draft.id.hex()}")
+    for account in draft.asked:
+        try:
+            if route != "posting":
+                await _require_not_posted(client, draft, account)
+            if route != "request":
+                await _require_not_requested(client, draft, account)
+        except RequestFailed as error:
+            if error.code != "not_entitled":
+                raise
+
+
+async def _require_not_posted(client: Client, draft: Draft, account: bytes) -> None:
+    for line in (await fetch_all_pages(partial(client.posted_drafts, account))).statement.lines:
+        if line.salt == draft.transaction.salt.hex() and line.status in ("open", "executed"):
+            raise _other_route_error(f"is {line.status} on the ledger as {line.id.hex()}")
+
+
+async def _require_not_requested(client: Client, draft: Draft, account: bytes) -> None:
+    for _, line in await find_requests(client, account, [draft.id.hex()]):
+        raise _other_route_error(f"is in the approval request {line.id.hex()}")
+
+
+def _other_route_error(state: str) -> InvalidInput:
+    hint = "Finish it there. For a further payment, make a new draft"
+    return InvalidInput(f"this draft {state}", why="it would settle twice", hint=hint, code="other_route")

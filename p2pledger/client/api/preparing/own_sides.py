@@ -1,0 +1,212 @@
+"""A firm's own sides on the client: their defaults, their state, and warnings of doubled trades."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from p2pledger.client.api.preparing.places import fetch_place_of_trade, require_places_in_force
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.text.display import escape_invisible
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.primitives.market.calendars import CashTolerance
+    from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
+    from p2pledger.primitives.responses.matching import DefaultCalendar, InstructionEntry, OwnSides, SideStatus
+    from p2pledger.primitives.schema.forms import Operation
+
+PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
+_RIVALS_AT_ONCE: Final = 256
+
+
+def parse_with_defaults(
+    name: str, fields: Mapping[str, Any], parse: Callable[[Mapping[str, Any]], Operation]
+) -> Operation:
+    """Parse an operation. By default an instruction is a party's, has no tolerance, and has only the legs given."""
+    return with_leg_count(parse({**PLAIN_TRADE, **fields}), fields) if name == "instruct" else parse(fields)
+
+
+def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation:
+    if "leg_count" in fields:
+        return operation
+    side = cast("Instruct", operation)
+    if not side.legs:
+        raise InvalidInput("the instruction has no legs", hint="Give its legs, or the leg count", code="usage")
+    return replace(side, leg_count=len(side.legs))
+
+
+@dataclass
+class SideDefaults:
+    """Completes sides with their markets' settings, and reads each setting once."""
+
+    _assets: dict[bytes, DefaultCalendar] = field(default_factory=dict)
+    _tolerances: dict[str, list[CashTolerance]] = field(default_factory=lambda: {"": []})
+    _entries: dict[Instruct, InstructionEntry] = field(default_factory=dict)
+
+    async def read_entries(self, client: Queries, parsed: Iterable[tuple[Operation, Mapping[str, Any]]]) -> None:
+        """Read for many instructions at once what ``apply`` would read of their earlier entries."""
+        if instructions := [cast("Instruct", operation) for operation, fields in parsed if _has_entries(fields)]:
+            from p2pledger.client.api.checks.repeats import fetch_entries
+
+            self._entries = dict(zip(instructions, await fetch_entries(client, instructions), strict=True))
+
+    async def _as_next_entry(self, client: Queries, instruction: Instruct) -> Instruct:
+        from p2pledger.client.api.checks.repeats import as_next_entry, fetch_entries
+
+        entry = self._entries.pop(instruction, None) or (await fetch_entries(client, [instruction]))[0]
+        return await as_next_entry(client, instruction, entry)
+
+    async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
+        """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference.
+
+        An instruction with only a common reference gets the salt of its next entry. Raises InvalidInput
+        ``identifier_used``, or ``not_in_force`` for a place of trade that the ledger's rules do not know.
+        """
+        await require_places_in_force(client, operation)
+        if type(operation).__name__ == "Instruct" and _has_entries(fields):
+            return await self._as_next_entry(client, cast("Instruct", operation))
+        if not fields.get("own_reference") or None not in (fields.get("calendar"), fields.get("tolerance")):
+            return operation
+        from p2pledger.primitives.market.instructions import Instruct, Origin
+        from p2pledger.primitives.market.sides import build_side
+
+        if not isinstance(operation, Instruct):
+            return operation
+        stated = None if fields.get("calendar") is None else operation.calendar
+        calendar, money = await self.read_market(client, [leg.asset for leg in operation.legs], stated)
+        if operation.origin is Origin.VENUE or operation.leg_count != len(operation.legs):
+            return replace(operation, calendar=calendar)
+        return build_side(
+            operation.by,
+            operation.counterparty,
+            operation.legs,
+            own_reference=operation.own_reference,
+            common_reference=operation.reference,
+            trade_day=operation.trade_day,
+            settle_day=operation.settle_day,
+            calendar=calendar,
+            money=money,
+            market_tolerances=await self.read_tolerances(client, calendar),
+            tolerance=None if fields.get("tolerance") is None else operation.tolerance,
+            salt=operation.salt,
+            venue=operation.venue,
+            otc=operation.otc,
+        )
+
+    async def read_market(self, client: Queries, assets: Iterable[bytes], calendar: str | None) -> tuple[str, bytes]:
+        """Return the calendar of a side with these assets, and its only money or none.
+
+        If ``calendar`` is None, it is that of the security's register.
+        """
+        read = {asset: await self._read_asset(client, asset) for asset in assets}
+        if calendar is None:
+            calendar = next((each.name for each in read.values() if each.is_security), "")
+        monies = [asset for asset, found in read.items() if not found.is_security]
+        return calendar, monies[0] if len(monies) == 1 else b""
+
+    async def _read_asset(self, client: Queries, asset: bytes) -> DefaultCalendar:
+        if asset not in self._assets:
+            from p2pledger.primitives.responses.matching import DefaultCalendar
+
+            self._assets[asset] = (await client.view(DefaultCalendar, "default_calendar", asset)).statement
+        return self._assets[asset]
+
+    async def read_tolerances(self, client: Queries, calendar: str) -> list[CashTolerance]:
+        if calendar not in self._tolerances:
+            from p2pledger.primitives.market.calendars import CashTolerance
+            from p2pledger.primitives.responses.matching import CashTolerances
+
+            try:
+                lines = (await client.view(CashTolerances, "cash_tolerances", calendar)).statement.lines
+            except RequestFailed as error:
+                if error.code not in ("unknown_view", "unknown_calendar"):  # The ledger refuses the second.
+                    raise
+                lines = ()
+            self._tolerances[calendar] = [CashTolerance(line.asset, line.amount) for line in lines]
+        return self._tolerances[calendar]
+
+
+def _has_entries(fields: Mapping[str, Any]) -> bool:
+    """Return whether an instruction's salt follows from its common reference and terms."""
+    return bool(fields.get("reference")) and not fields.get("own_reference") and "salt" not in fields
+
+
+def names_booking(operation: str, fields: Mapping[str, Any]) -> bool:
+    """Return whether a call affirms by entering the firm's own side (``affirming.py``)."""
+    return operation == "affirm" and (
+        any(name in fields for name in ("own_reference", "common_reference", "venue", "otc"))
+    )
+
+
+async def fetch_own_sides(client: Queries, account: bytes, own_reference: str) -> OwnSides:
+    """Return the sides with an own reference for which an account signs; none if the node cannot tell this reader."""
+    from p2pledger.primitives.market.instructions import fit_own_reference
+    from p2pledger.primitives.responses.matching import OwnSides
+
+    try:
+        return (await client.view(OwnSides, "own_sides", account, fit_own_reference(own_reference))).statement
+    except RequestFailed as error:
+        if error.code not in ("unknown_view", "not_entitled", "too_many_rows"):
+            raise
+        return OwnSides(account, ())
+
+
+async def fetch_side_status(client: Queries, identifier: bytes) -> SideStatus | None:
+    """Return a side's state; None if the node lacks the side or the view, or hides the side."""
+    from p2pledger.primitives.responses.matching import SideStatus
+
+    try:
+        return (await client.view(SideStatus, "side_status", identifier)).statement
+    except RequestFailed as error:
+        if error.code not in ("unknown_view", "unknown_instruction", "retired", "not_entitled"):
+            raise
+        return None
+
+
+async def correction_if_rejected(client: Queries, side: Instruct) -> CorrectInstruction | None:
+    """Return the correction for a side that comes again under its identifier; None if that is a duplicate.
+
+    A rejected side may come with any new terms. A side in doubt may come with a place of trade or a common reference.
+    """
+    from p2pledger.primitives.market.instructions import CorrectInstruction
+
+    status = await fetch_side_status(client, side.id)
+    if status is None or status.state not in ("rejected", "conflicting", "waiting"):
+        return None
+    old = (await client.instruction_terms(side.id)).statement
+    place = await fetch_place_of_trade(client, side.id)
+    is_restated = (status.stated_digest, old.counterparty) != (side.digest, side.counterparty)
+    is_placed = bool(side.venue or side.otc) and (place.venue, place.otc) != (side.venue, side.otc)
+    if status.state == "rejected":
+        is_correction = is_restated or is_placed or old.reference != side.reference
+    else:
+        is_answered = is_placed or side.reference not in ("", old.reference)
+        is_correction = place.status == "in_doubt" and is_answered and not is_restated
+    if not is_correction:
+        return None
+    terms = side.reference, side.trade_day, side.settle_day, side.calendar
+    return CorrectInstruction(side.id, side.by, *terms, side.legs, side.counterparty, side.venue, side.otc)
+
+
+async def warn_of_rivals(
+    client: Queries, operations: Sequence[Operation], warn: Callable[[str], object] | None = None
+) -> None:
+    """Warn of each affirmation that may double a trade, since the ledger cannot refuse all. The default is to log."""
+    if not any(type(each).__name__ == "Affirm" for each in operations):  # Plain transfers load no market schemas.
+        return
+    from p2pledger.primitives.market.instructions import Affirm, Instruct
+    from p2pledger.primitives.responses.matching import Rivals
+
+    affirmed = {(x.instruction, x.account) for x in operations if isinstance(x, Affirm) and not x.separate}
+    asked = tuple({key for key, _ in affirmed} - {x.id for x in operations if isinstance(x, Instruct)})
+    for at in range(0, len(asked), _RIVALS_AT_ONCE):
+        with suppress(RequestFailed):  # An older node lacks the view.
+            for line in (await client.view(Rivals, "rivals", asked[at : at + _RIVALS_AT_ONCE])).statement.lines:
+                if (line.reference, line.account) in affirmed:
+                    (warn or logging.getLogger("p2pledger").warning)(escape_invisible(line.sentence))

@@ -1,0 +1,73 @@
+"""Fetches labels: the names of accounts and securities as people read them (``market/reading/labels.py``).
+
+They depend on the session's reader. A node of an earlier release has none, so names and codes are then shown alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import fields, is_dataclass, replace
+from typing import Any
+
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.labels import MAX_LABELS, Labels, assets_in
+from p2pledger.primitives.responses.views import ShortLine
+from p2pledger.primitives.schema.fields import Account, AssetName, Field
+from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row
+
+
+async def fetch_labels(client: Queries, identifiers: Iterable[bytes]) -> dict[bytes, str]:
+    wanted, labels = sorted(set(identifiers)), dict[bytes, str]()
+    try:
+        for at in range(0, len(wanted), MAX_LABELS):
+            answer = await client.view(Labels, "labels", tuple(wanted[at : at + MAX_LABELS]))
+            labels |= {line.id: line.label for line in answer.statement.lines}
+    except RequestFailed as error:
+        if error.code != "unknown_view":
+            raise
+    return labels
+
+
+async def fetch_refusal_labels(client: Queries, rule: str, short: Sequence[ShortLine] = ()) -> dict[bytes, str]:
+    """Return the labels for a refusal's rule and shortfalls. A failed lookup must not hide the refusal."""
+    try:
+        return await fetch_labels(client, [*assets_in(rule), *identifiers_in(short)])
+    except P2PLedgerError:
+        return {}
+
+
+async def names_with_labels(client: Queries, names: Names, subject: object) -> Names:
+    """Return ``names`` with the labels of the accounts and assets in responses or operations."""
+    labels = await fetch_labels(client, identifiers_in(subject))
+    return replace(names, labels={**names.labels, **labels}) if labels else names
+
+
+def identifiers_in(value: object) -> Iterator[bytes]:
+    """Yield every value that may be an account or an asset.
+
+    An operation is read by its schema, because its other bytes may be a secret that no node may learn yet.
+    """
+    if isinstance(value, Operation):
+        for field in value.form:
+            yield from _identifiers_of(field, getattr(value, field.name))
+    elif isinstance(value, bytes) and len(value) in (16, 32):
+        yield value
+    elif isinstance(value, list | tuple | dict):
+        for each in value.items() if isinstance(value, dict) else value:
+            yield from identifiers_in(each)
+    elif is_dataclass(value) and not isinstance(value, Names | type):
+        yield from identifiers_in([getattr(value, each.name) for each in fields(value)])
+
+
+def _identifiers_of(field: Field, value: Any) -> Iterator[bytes]:
+    if isinstance(field, Account | AssetName) and value:
+        yield value
+    elif isinstance(field, ListOf):
+        for each in value:
+            yield from _identifiers_of(field.item, each)
+    elif isinstance(field, Record | Row) and value:
+        for at, part in enumerate(field.form):
+            yield from _identifiers_of(part, value[at] if type(value) is tuple else getattr(value, part.name))

@@ -1,0 +1,1 @@
+"""Signs transactions, stores them, and submits them until their outcome is known."""

@@ -1,0 +1,87 @@
+"""Dates transactions by two clocks: this machine's and its node's.
+
+A date frees expired idempotency keys, so a wrong one could pay twice. A transaction therefore states both readings, and
+the ledger takes the safer one for each purpose (``market/features/idempotency/rules.py``).
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.reading.queries import Queries
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.rpc.queries import decode_reply
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.responses.queries import CLOCK_QUERY, ClockAnswer
+
+_MAX_AGE_MS: Final = 60_000
+_MAX_DOUBTFUL_AGE_MS: Final = 1_000
+"""While the clocks differ, the node's may be corrected at any moment."""
+
+
+async def read_node_clock(client: Queries) -> ClockAnswer | None:
+    """Return the clock of a client's node, or None if the node's release does not report it."""
+    try:
+        return decode_reply(ClockAnswer, CLOCK_QUERY, await client.query(CLOCK_QUERY))
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_query":
+            raise
+    return None
+
+
+class SigningClock:
+    """Reads the node's clock again whenever this machine's has run or jumped by a minute."""
+
+    def __init__(self, client: Queries) -> None:
+        self._client = client
+        self.ahead_ms: Callable[[], int] = lambda: 0
+        """Returns how far a development cluster's clocks were advanced."""
+        self._lock = trio.Lock()
+        self._node: ClockAnswer | None = None
+        self._read_ms: int | None = None
+        self._read_s = 0.0
+
+    def reset(self) -> None:
+        self._node = self._read_ms = None
+
+    def now_ms(self) -> int:
+        """Return the later of the two readings, without asking the node."""
+        return max(self._own_ms(), self._node_ms())
+
+    async def signing_times(self) -> tuple[int, int]:
+        """Return the earlier and the later reading, or zeros if the rules have no dated transactions."""
+        own_ms = self._own_ms()
+        await self._refresh(own_ms)
+        if self._node is None or not Gate.KEYS_EXPIRE.applies(self._node.rules_version):
+            return 0, 0
+        node_ms = self._node_ms()
+        return max(1, min(own_ms, node_ms)), max(own_ms, node_ms)
+
+    async def is_in_force(self, gate: Gate) -> bool:
+        """Return whether the node's next block is known to have a gate. An upgrade shows within a minute."""
+        if gate.applies(self._client.genesis.rules):
+            return True
+        await self._refresh(self._own_ms())
+        return self._node is not None and gate.applies(self._node.rules_version)
+
+    async def _refresh(self, own_ms: int) -> None:
+        if self._is_outdated(own_ms):
+            async with self._lock:
+                if self._is_outdated(own_ms):
+                    self._node = await read_node_clock(self._client)
+                    self._read_ms, self._read_s = own_ms, trio.current_time()
+
+    def _is_outdated(self, own_ms: int) -> bool:
+        do_clocks_differ = self._node is not None and abs(own_ms - self._node_ms()) >= _MAX_AGE_MS
+        max_age_ms = _MAX_DOUBTFUL_AGE_MS if do_clocks_differ else _MAX_AGE_MS
+        return self._read_ms is None or abs(own_ms - self._read_ms) >= max_age_ms
+
+    def _own_ms(self) -> int:
+        return time.time_ns() // 1_000_000 + self.ahead_ms()
+
+    def _node_ms(self) -> int:
+        return self._node.time_ms + int(1_000 * (trio.current_time() - self._read_s)) if self._node else 0

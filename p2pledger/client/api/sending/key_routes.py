@@ -1,0 +1,70 @@
+"""Refuses an idempotency key that its account has used on the other route: directly, or for an approval request.
+
+The ledger enforces a key within each route, but cannot compare them: a request keeps only a hash of its key.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from hashlib import sha256
+from typing import TYPE_CHECKING, Final
+
+from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.sending.idempotency import find_outcomes
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+
+_PREFIX_BYTES: Final = 10
+
+
+def request_salt_prefix(key: str) -> bytes:
+    """Return the part of an approval request's salt that stands for its idempotency key."""
+    return sha256(key.encode(errors="replace")).digest()[:_PREFIX_BYTES]
+
+
+async def find_requests(client: Client, party: bytes, keys: Iterable[str]) -> list[tuple[str, ApprovalLine]]:
+    """Return a party's requests with any of these keys that have pending or executed steps, each with its key."""
+    wanted = {request_salt_prefix(key).hex(): key for key in keys}
+    requests = await fetch_all_pages(lambda after: client.view(ApprovalList, "approvals", party, after))
+    live = [line for line in requests.statement.lines if line.pending_count or line.executed_count]
+    return [(key, line) for line in live if (key := wanted.get(line.salt[: 2 * _PREFIX_BYTES]))]
+
+
+async def require_not_requested(client: Client, calls: Iterable[tuple[bytes, str]]) -> None:
+    """Raise InvalidInput ``other_route`` if the payer of a direct call has an approval request with its key."""
+    keys: defaultdict[bytes, list[str]] = defaultdict(list)
+    for payer, key in calls:
+        keys[payer].append(key)
+    for payer in keys:
+        try:
+            found = await find_requests(client, payer, keys[payer])
+        except RequestFailed as error:
+            if error.code not in ("not_entitled", "unknown_account"):
+                raise
+            continue
+        for key, line in found:
+            if line.by == payer:
+                raise _other_route_error(key, f"the approval request {line.id.hex()}, which is {line.status}")
+
+
+async def require_not_sent(client: Client, account: bytes, key: str) -> None:
+    """Raise InvalidInput ``other_route`` if an account has sent a direct call with the key of its new request."""
+    if (sent := client.find_signed(key)) and sent.payer == account and sent.outcome is None:
+        raise _other_route_error(key, f"transaction {sent.id.hex()}, which may still settle")
+    at_ms, _ = await client.signing_clock.signing_times()
+    for first in await find_outcomes(client, account, key, at_ms):
+        raise _other_route_error(key, f"transaction {first.id.hex()}, which has settled")
+
+
+def _other_route_error(key: str, use: str) -> InvalidInput:
+    return InvalidInput(
+        f"the idempotency key {key!r} belongs to {use}",
+        why="the payment would be made twice",
+        hint="Nothing was sent. Give a further payment its own key",
+        code="other_route",
+    )

@@ -1,0 +1,1 @@
+"""Hands final blocks and their history to the node's index."""

@@ -1,0 +1,1 @@
+"""A node or a service as a process: its start, its signals, its limits and its parent."""

@@ -1,0 +1,1 @@
+"""Finds damage in a node's store, and repairs it from peers."""

@@ -1,0 +1,1 @@
+"""A node's log, health, metrics and timings."""

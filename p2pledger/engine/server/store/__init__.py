@@ -1,0 +1,1 @@
+"""The life of a node's store: reads, checkpoints, snapshots, pruning and state sync."""
