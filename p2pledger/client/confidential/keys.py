@@ -71,6 +71,11 @@ class ViewingKey:
         """Return the regulator's or keeper's key in ``keys`` that derives from this seed, or None if neither does."""
         return cls.find(seed, asset, keys.version, keys.regulator_key, keys.keeper_key)
 
+    @property
+    def marker_secret(self) -> bytes:
+        """The secret with which a keeper blinds the markers of payments (``messages.py``). It reads no note."""
+        return group.derive(self.box_secret, b"marker secret")
+
     def pool_key(self) -> PoolKey:
         """Return the public keys with their proof, as the ledger registers them."""
         return PoolKey(self.public, prove_key(self.secret, self.public), self.box_key)

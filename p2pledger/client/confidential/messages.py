@@ -7,6 +7,7 @@ policy. It sends one request at a time.
     response  = [0, [field, ...]]  or  [1, [code, what, why]]
 
     request     response       purpose
+    Blind       Blinded        the first half of a payment's marker
     Begin       Position       the account's notes, and the fate of earlier attempts at the same payment
     Lodge       Nothing        tickets by which others pay the account while it is offline
     TicketFor   Ticket         one of a receiver's tickets
@@ -19,6 +20,9 @@ policy. It sends one request at a time.
 
 A payment's *marker* is the salt of its change ticket. The first half stands for the payment's reference and the second
 for its terms. It is stored in the change note, so a keeper recognises a repeated payment from the ledger alone.
+
+All keys of an account must arrive at the same first half, so no wallet's secret can be part of it. But a withdrawn note
+publishes its marker, against which anybody could try references. The keeper therefore *blinds* that half with a secret.
 """
 
 from __future__ import annotations
@@ -45,6 +49,7 @@ MAX_EARLIER_MARKERS: Final = 32
 MAX_INCOME_LINES: Final = 1_024
 REFERENCE_BYTES: Final = 16
 """The length of the first part of a payment's marker, which is derived from the payment's reference."""
+_Reference: TypeAlias = Annotated[bytes, within(REFERENCE_BYTES, REFERENCE_BYTES)]
 VALIDITY_MS: Final = 60_000
 """How long a signed leg stays valid."""
 
@@ -87,10 +92,22 @@ class Result(Reply):
 
 
 @dataclass(frozen=True, slots=True)
+class Blind(Reply):
+    asset: AssetName
+    reference: _Reference
+
+
+@dataclass(frozen=True, slots=True)
+class Blinded(Reply):
+    reference: _Reference
+
+
+@dataclass(frozen=True, slots=True)
 class Begin(Reply):
     """The request that starts an attempt at a payment.
 
-    ``former`` are the markers that the payment had, or would have had, under the wallet's other keys.
+    ``former`` are the markers that the payment had, or would have had, under any of the wallet's keys. They are not
+    blinded.
     """
 
     asset: AssetName
@@ -226,9 +243,9 @@ class _Refusal(Reply):
     why: Annotated[str, within(0, 1_024)]
 
 
-Request: TypeAlias = Begin | Lodge | TicketFor | Income | Settle | Meet | Offer | Cosign | Sign
+Request: TypeAlias = Blind | Begin | Lodge | TicketFor | Income | Settle | Meet | Offer | Cosign | Sign
 _REQUEST_TYPES: Final[dict[str, type[Request]]] = {
-    kind.__name__: kind for kind in (Begin, Lodge, TicketFor, Income, Settle, Meet, Offer, Cosign, Sign)
+    kind.__name__: kind for kind in (Blind, Begin, Lodge, TicketFor, Income, Settle, Meet, Offer, Cosign, Sign)
 }
 
 

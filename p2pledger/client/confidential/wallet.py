@@ -99,24 +99,23 @@ def select_notes(amounts: dict[bytes, int], amount: int, required: Sequence[byte
     return (chosen + [note for note in rest if not amounts[note]])[:MAX_INPUTS]
 
 
-def _payment_markers(seed: bytes, payer: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> list[bytes]:
-    """Return a payment's marker under a seed, and the one that notes of release 0.7.0 and earlier have for it.
+def _payment_marker(seed: bytes, owner: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> bytes:
+    """Return a payment's marker under a seed, before any blinding.
 
-    The reference derives from the account, so that the keeper recognises it whichever keys sign. The terms derive from
-    the secret seed, because a withdrawn note publishes its marker.
+    The reference derives from ``owner``. That is the account, so that the keeper recognises it whichever keys sign. In
+    a keeper's own payments, and in notes of release 0.7.0 and earlier, it is the seed.
     """
-    context = asset + once.encode(errors="surrogatepass")
-    references = (group.derive(source, b"reference", context, REFERENCE_BYTES) for source in (payer, seed))
-    return [each + group.derive(seed, b"terms", each + encode(terms), 32 - REFERENCE_BYTES) for each in references]
+    reference = group.derive(owner, b"reference", asset + once.encode(errors="surrogatepass"), REFERENCE_BYTES)
+    return reference + group.derive(seed, b"terms", reference + encode(terms), 32 - REFERENCE_BYTES)
 
 
-def change_tickets(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amount: int, once: str) -> list[bytes]:
-    """Return the ticket hashes that a payment's change note may have. One on the ledger shows that it has settled.
+def change_ticket(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amount: int, once: str) -> bytes:
+    """Return the ticket hash of the change note of a keeper's payment. If the ledger has it, the payment has settled.
 
     An empty ``receiver`` means a payment into the pool.
     """
     terms: tuple[Value, ...] = ("transfer", receiver, amount) if receiver else ("enter", amount)
-    return [new_ticket(seed, payer, marker).digest for marker in _payment_markers(seed, payer, asset, once, terms)]
+    return new_ticket(seed, payer, _payment_marker(seed, seed, asset, once, terms)).digest
 
 
 @dataclass(slots=True)
@@ -151,7 +150,7 @@ class Wallet:
 
     def __init__(self, client: Client, account: bytes, keypairs: Sequence[Keypair], *, keeper: bytes = b"") -> None:
         self._client, self._account, self._keypairs = client, account, keypairs
-        self._signer = keeper or account
+        self._signer, self._is_keepers = keeper or account, bool(keeper)
         self._network_id = client.genesis.network_id
         self._seeds: dict[bytes, bytes] = {}
 
@@ -361,9 +360,16 @@ class Wallet:
         pool, policies = pool_of(pools, asset), Policies(self._client, self._signer, *keepers)
         keys = await self._signing_keys(policies)
         seeds = dict.fromkeys((self._seeds[keys[0].public_key], *self._seeds.values()))
-        marker, *others = (each for seed in seeds for each in _payment_markers(seed, self._account, asset, once, terms))
-        former = tuple(others[: messages.MAX_EARLIER_MARKERS])
+        markers = tuple(
+            _payment_marker(seed, owner, asset, once, terms)
+            for seed in seeds
+            for owner in ((seed,) if self._is_keepers else (self._account, seed))
+        )
+        marker, former = markers[0], markers[: messages.MAX_EARLIER_MARKERS]
         async with self._open_keeper_session(pool, await policies.of(pool.keeper), keys) as channel:
+            if not self._is_keepers:  # A keeper must find its own payments in the blocks, without another's secret.
+                blinded = await channel.send_request(messages.Blind(asset, marker[:REFERENCE_BYTES]), messages.Blinded)
+                marker = blinded.reference + marker[REFERENCE_BYTES:]
             position = await channel.send_request(messages.Begin(asset, marker, former), Position)
             if position.tickets_wanted:
                 tickets = tuple(self._new_signed_ticket(keys).encode() for _ in range(position.tickets_wanted))
@@ -407,7 +413,8 @@ class Wallet:
         amounts = {note: contents.amount for note, contents in notes.items()}
         if any(not inputs <= notes.keys() for inputs in attempt.signed):
             unspent = await self._scan_notes(pool.asset)
-            if all(contents.ticket.salt != attempt.marker for contents, _ in unspent.values()):
+            own_half = attempt.marker[REFERENCE_BYTES:]  # The keeper could choose another first half each time.
+            if not any(contents.ticket.salt.endswith(own_half) for contents, _ in unspent.values()):
                 attempt.signed[:] = [inputs for inputs in attempt.signed if inputs <= unspent.keys()]
             if any(not inputs <= notes.keys() for inputs in attempt.signed):
                 raise KeeperRefused(

@@ -41,7 +41,7 @@ from p2pledger.client.api.outcomes import Refused as LedgerRefused
 from p2pledger.client.confidential import group
 from p2pledger.client.confidential.messages import MAX_INCOME_LINES, WaitingIncome, WaitingShare
 from p2pledger.client.confidential.notes import NoteContents
-from p2pledger.client.confidential.wallet import Wallet, change_tickets
+from p2pledger.client.confidential.wallet import Wallet, change_ticket
 from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.market.conditions.concerns import account_flags, is_concerned
 from p2pledger.market.features.confidential.openings import OVERDUE_MS
@@ -406,8 +406,7 @@ class Distributor:
             return True
         payment = collection.payer, account, collection.money, amount, collection.reference(account)
         seeds = self._keeper.register.seeds if not claimant.note else ()
-        digests = (digest for seed in seeds for digest in change_tickets(seed, *payment))
-        return any(self._db.execute(query, [digest]).fetchone() for digest in digests)
+        return any(self._db.execute(query, [change_ticket(seed, *payment)]).fetchone() for seed in seeds)
 
     async def _send(self, collection: _Collection, target: bytes, amount: int, salt: bytes) -> None:
         account, money = self._keeper.account, collection.money

@@ -64,6 +64,7 @@ CREATE TABLE IF NOT EXISTS notes (
 CREATE INDEX IF NOT EXISTS unspent ON notes (asset, account, amount) WHERE spent_ms IS NULL;
 CREATE INDEX IF NOT EXISTS by_reference ON notes (account, reference);
 CREATE INDEX IF NOT EXISTS by_ticket ON notes (ticket);
+CREATE TABLE IF NOT EXISTS marker_secrets (asset BLOB, secret BLOB, PRIMARY KEY (asset, secret));
 CREATE TABLE IF NOT EXISTS gaps (asset BLOB, from_ms INTEGER, to_ms INTEGER);
 CREATE TABLE IF NOT EXISTS collections (
     id BLOB PRIMARY KEY, asset BLOB, money BLOB, amount BLOB, record_ms INTEGER, in_notes INTEGER, height INTEGER);
@@ -327,7 +328,9 @@ class Register:
         key = self.viewing_key(asset, public)
         contents = None if key is None else read_as_viewer(note, key)
         secret: tuple[bytes | None, ...] = (None,) * 4
-        if contents is not None:
+        if key is not None and contents is not None:
+            # A repeat must be recognised even after this key is deleted.
+            self.db.execute("INSERT OR IGNORE INTO marker_secrets VALUES (?, ?)", [asset, key.marker_secret])
             ticket = contents.ticket
             secret = ticket.account, ticket.salt[:REFERENCE_BYTES], stored(contents.amount), contents.encode()
         self.db.execute(

@@ -323,6 +323,8 @@ class _Service:
     async def _answer(self, account: bytes, request: messages.Request, seats: list[Seat]) -> Reply:
         keeper = self._keeper
         match request:
+            case messages.Blind(asset, reference):
+                return messages.Blinded(await keeper.blind(account, asset, reference))
             case messages.Begin(asset, marker, former):
                 return await keeper.position(account, asset, marker, former)
             case messages.Lodge(tickets):

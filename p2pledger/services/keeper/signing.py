@@ -23,6 +23,7 @@ import trio
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.confidential import group
 from p2pledger.client.confidential.keys import wallet_seed
 from p2pledger.client.confidential.messages import (
     MAX_LISTED_NOTES,
@@ -157,11 +158,22 @@ class Keeper:
     def _valid_until(self) -> int:
         return self.register.height + min(_VALID_HEIGHTS, self._spec.parameters.replay_window // 2)
 
+    async def blind(self, account: bytes, asset: bytes, reference: bytes) -> bytes:
+        """Return the first half of a new payment's marker."""
+        async with self.current():
+            if (key := self.register.viewing_key(asset, self.pool(asset).keys.keeper_key)) is None:
+                raise KeeperRefused("the keeper cannot read a new note", code="bad_note")
+            return _blinded(key.marker_secret, account, reference)
+
     async def position(self, account: bytes, asset: bytes, marker: bytes, former: Sequence[bytes]) -> Position:
         async with self.current():
-            self.pool(asset)
-            settled = self._settled(account, marker, *former)
-            attempts = [attempt for each in (marker, *former) for attempt in self._attempts(account, each)]
+            key = self.register.viewing_key(asset, self.pool(asset).keys.keeper_key)
+            stored_secrets = self._db.execute("SELECT secret FROM marker_secrets WHERE asset = ?", [asset])
+            secrets = {secret for (secret,) in stored_secrets} | ({key.marker_secret} if key else set())
+            markers = {marker, *former, *(_blinded(secret, account, each) for secret in secrets for each in former)}
+            settled = self._settled(account, *sorted(markers))
+            references = {each[:REFERENCE_BYTES] for each in markers}
+            attempts = [each for each in self._attempts(account) if each.reference in references]
             in_outbox = "SELECT 1 FROM outbox WHERE id = ?"
             if settled is None and any(self._db.execute(in_outbox, [each.id]).fetchone() for each in attempts):
                 raise KeeperRefused("an earlier attempt at this payment is still pending", code="attempt_pending")
@@ -394,6 +406,12 @@ def _is_public_payment(signed: bytes) -> bool:
 
 def _legs_of(transaction: Transaction) -> list[LegOperation]:
     return [operation for operation in transaction.operations if isinstance(operation, LegOperation)]
+
+
+def _blinded(secret: bytes, account: bytes, marker: bytes) -> bytes:
+    """Return a marker, or its first half, with that half blinded."""
+    reference, terms = marker[:REFERENCE_BYTES], marker[REFERENCE_BYTES:]
+    return group.derive(secret, b"blinding", account + reference, REFERENCE_BYTES) + terms
 
 
 def _signers(signatures: Mapping[bytes, bytes], message: bytes) -> set[bytes]:

@@ -15,6 +15,7 @@ from p2pledger.client.confidential.notes import new_ticket
 from p2pledger.client.confidential.wallet import select_notes
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.services.keeper import tickets
 from tests.client.confidential.desk import BOND, CNY, SHARE, A, B, C, code_of, open_desk
 
@@ -211,3 +212,22 @@ async def test_another_key_of_the_account_does_not_repeat_a_payment():
             paid = (await pay(payer, key)).check()
             assert (await code_of(pay(other, key)), await pay(both, key)) == ("name_reused", paid)
         assert await desk.held(B, BOND) == 6
+
+
+async def test_a_published_marker_confirms_no_guessed_reference(monkeypatch):
+    async with open_desk(BOND) as desk:
+        ask, published = Channel.send_request, []
+
+        async def listen(channel, request, kind):
+            if isinstance(request, messages.Settle):
+                published.append(request.consent.marker)
+            return await ask(channel, request, kind)
+
+        monkeypatch.setattr(Channel, "send_request", listen)
+        first = (await desk.own(A).enter_pool(A, BOND, 10, once="INV-7")).check()
+        guess = wallet._payment_marker(bytes(32), genesis_account_id(A), asset_id(BOND), "INV-7", ())
+        assert [each.startswith(guess[: messages.REFERENCE_BYTES]) for each in published] == [False]
+
+        await desk.stop("CSDC", loses_files=True)
+        await desk.start("CSDC")
+        assert await desk.own(A).enter_pool(A, BOND, 10, once="INV-7") == first
