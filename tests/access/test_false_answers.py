@@ -416,14 +416,18 @@ def test_true_refusals_without_a_receipt_are_reported(network, wire):
     ]
 
 
-def test_one_index_gives_a_report_but_no_evidence_of_payments(network, caplog):
+def test_one_untrusted_index_gives_no_history(network):
     indexed = network.cluster.nodes[0]
-    with sync.connect(network.ida.directory) as ledger:
+
+    def read_past(ledger):
         with ledger.client.at(ledger.client.final_height()) as past:
-            assert past.holdings(network.ida.account).lines
-        assert "this report is unconfirmed" in caplog.text
-        with pytest.raises(P2PLedgerError, match=f"trust {indexed} by naming it") as caught:
-            next(ledger.events("Ida"))
-    assert caught.value.code == "too_few_indexes"
+            return past.holdings(network.ida.account).lines
+
+    reads = read_past, lambda ledger: ledger.statement("Ida", "2020-01-01").lines, lambda x: next(x.events("Ida"))
+    with sync.connect(network.ida.directory) as ledger:
+        for read in reads:
+            with pytest.raises(P2PLedgerError, match=f"trust {indexed} by naming it") as caught:
+                read(ledger)
+            assert caught.value.code == "too_few_indexes"
     with sync.connect(network.ida.directory, node=indexed) as ledger:
-        assert next(ledger.events("Ida")).height
+        assert all(read(ledger) for read in reads)

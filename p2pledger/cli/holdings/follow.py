@@ -112,11 +112,11 @@ def index(common: Common) -> None:
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.reading.index import IndexClient, open_index
+    from p2pledger.client.api.reading.index import IndexClient, find_index
 
     async def run() -> tuple[str, IndexStatus]:
         async with RemoteNetwork(common.directory).connect(node=common.node) as client:
-            found = await open_index(client, IndexClient, is_report=True)
+            found = await find_index(client, IndexClient)
             return found.node.name, await found.index_status()
 
     name, status = trio.run(run)

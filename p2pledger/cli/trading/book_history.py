@@ -137,7 +137,7 @@ def trades(
         identifier = (await resolve_book(client, names, book)).book
         is_past = isinstance(client, Earlier)
         height = 0 if is_past else await client.final_height()
-        async with nullcontext(client) if is_past else open_history(client, height, is_report=True) as past:
+        async with nullcontext(client) if is_past else open_history(client, height) as past:
             assert isinstance(past, Earlier)
             answer: Viewed[Any] = await (
                 _latest_trades(past, identifier, limit)

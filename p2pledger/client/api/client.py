@@ -89,7 +89,7 @@ class Client(ReliableSubmitter):
         """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
         from p2pledger.client.api.reading.retired import open_history
 
-        async with open_history(self, await self.final_height(), is_report=True) as past:
+        async with open_history(self, await self.final_height()) as past:
             return await past.book_trades(book, limit=limit, after=after)
 
     @checks_arguments
@@ -99,7 +99,7 @@ class Client(ReliableSubmitter):
         """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
         from p2pledger.client.api.reading.retired import open_history
 
-        async with open_history(self, await self.final_height(), is_report=True) as past:
+        async with open_history(self, await self.final_height()) as past:
             return await past.book_bars(book, interval_s=interval_s, limit=limit)
 
     @checks_arguments

@@ -57,7 +57,7 @@ async def fetch_runs(client: Queries, opened: OpenedProgram, caller: bytes, sinc
     """Return the runs from height ``since`` on, the oldest first; with a caller, only its own."""
     found, program = [], opened.line.program
     async with (
-        open_history(client, await client.final_height(), is_report=True) as past,
+        open_history(client, await client.final_height()) as past,
         aclosing(_runs_newest_first(past, program, caller)) as lines,
     ):
         async for line in lines:
@@ -77,7 +77,7 @@ async def trace_past_run(client: Queries, opened: OpenedProgram, name: str) -> S
         )
     program, wanted = opened.line.program, (int(parts[1]), int(parts[2]))
     async with (
-        open_history(client, await client.final_height(), is_report=True) as past,
+        open_history(client, await client.final_height()) as past,
         aclosing(_runs_newest_first(past, program, b"")) as lines,
     ):
         async for line in lines:

@@ -66,7 +66,7 @@ async def fetch_block_fills(client: Client, height: int) -> list[SettledLine] | 
 
     lines: list[SettledLine] = []
     try:
-        async with open_history(client, height, is_report=True) as past:
+        async with open_history(client, height) as past:
             while page := (await past.view(Settled, "settled_fills", height, len(lines))).statement.lines:
                 lines += page
     except RequestFailed as error:

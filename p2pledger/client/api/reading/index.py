@@ -266,7 +266,7 @@ async def open_historical(client: Connection, at: str | int, *, register: bytes 
 
     Errors are those of ``connect_index``.
     """
-    asking = await open_index(client, Earlier, is_report=True)
+    asking = await open_index(client, Earlier)
     try:
         asking.of = await asking.resolve_moment(at, register=register)
         yield asking
@@ -283,16 +283,11 @@ async def connect_index(client: Connection, *, patience_s: float = 0.0) -> Index
     return await open_index(client, IndexClient, patience_s)
 
 
-async def open_index(
-    client: Connection, kind: type[_IndexT], patience_s: float = 0.0, *, is_report: bool = False
-) -> _IndexT:
-    """Open a session with an index as ``connect_index`` does, but as an instance of the given class.
-
-    With ``is_report`` the answers are only shown, so one untrusted index is used if there is no other to confirm it.
-    """
+async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
+    """Open a session with an index as ``connect_index`` does, but as an instance of the given class."""
     until_s, witnesses = trio.current_time() + patience_s, _witnesses_of(client)
     while True:
-        index = await _find_index(client, kind, patience_s)
+        index = await find_index(client, kind, patience_s)
         if witnesses is None or witnesses.trusts(index.node.node_key):
             return index
         others = index._witnesses = witnesses.for_index()
@@ -304,11 +299,6 @@ async def open_index(
             raise
         name = index.node.name
         what = f"too few validators have a history index to confirm that of node {name}"
-        if is_report:
-            logging.getLogger("p2pledger").warning("this report is unconfirmed: %s", what)
-            others.close()
-            index._witnesses = None
-            return index
         index.end_node_session()
         if not others.is_any_index_away or trio.current_time() >= until_s:
             hint = f"Keep an index at your own node, or trust {name} by naming it with --node or node="
@@ -325,7 +315,8 @@ def _is_trusted(client: Connection, endpoint: Endpoint) -> bool:
     return witnesses is None or endpoint.node_key is None or witnesses.trusts(endpoint.node_key)
 
 
-async def _find_index(client: Connection, kind: type[_IndexT], patience_s: float) -> _IndexT:
+async def find_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
+    """Open a session with the first index that is current. Nobody confirms its answers: ``open_index`` adds that."""
     began_s, refused_s, away_s = trio.current_time(), None, 0.0
     while True:
         refusal: P2PLedgerError = CannotConnect("no node is running")

@@ -46,8 +46,8 @@ async def fetch_retention_status(client: Queries) -> Retirement:
 
 
 @asynccontextmanager
-async def open_history(client: Queries, height: int, *, is_report: bool = False) -> AsyncIterator[Earlier]:
-    """Open the newest state of an index that has reached a height. ``is_report`` is as in ``open_index``.
+async def open_history(client: Queries, height: int) -> AsyncIterator[Earlier]:
+    """Open the newest state of an index that has reached a height.
 
     Raises RequestFailed ``no_index``, ``too_few_indexes``, ``cannot_connect`` or ``index_behind``.
     """
@@ -55,7 +55,7 @@ async def open_history(client: Queries, height: int, *, is_report: bool = False)
     try:
         with trio.move_on_after(INDEX_TIMEOUT_S) as waiting:
             try:
-                past = await open_index(client, Earlier, is_report=is_report)
+                past = await open_index(client, Earlier)
             except (CannotConnect, NodeRefused) as error:
                 raise RequestFailed(
                     "no node with a history index answers", why=str(error), code="cannot_connect"
@@ -162,7 +162,7 @@ async def fetch_record_proof(client: Queries, identifier: bytes) -> bytes:
     Raises RequestFailed ``unknown_record``, ``not_entitled``, ``wrong_engine``, or a code of ``open_history``.
     """
     parts: list[RetiredPart] = []
-    async with open_history(client, (await fetch_retention_status(client)).height, is_report=True) as past:
+    async with open_history(client, (await fetch_retention_status(client)).height) as past:
         while not parts or (parts[-1].next and len(parts) < _MAX_PROOF_PARTS):
             parts.append(await past.record_proof_part(identifier, len(parts)))
     turns, needed = list[bytes](), validator_proofs_needed(parts)
