@@ -114,7 +114,7 @@ class Network:
         for who in ("CSD", "Bank", *PARTIES):
             assert self.tasks(who) == [], who
         for who in PARTIES:  # The command fails unless the movements explain the balances.
-            self.run(who, "statement", who, "--from", self.day(0))
+            self.run(who, "statement", who, "--from", self.day(0), "--node", "CSD")
         for command in ("holdings Ida", "party tasks Ida", "holdings Acme"):
             assert self.attempt("Jon", command, "--json").values["code"] == "not_entitled"
 
