@@ -47,8 +47,8 @@ def test_the_reference_has_exactly_the_listed_methods() -> None:
 
 
 def test_a_public_module_is_documented_with_all_its_names() -> None:
-    module = import_module("p2pledger.primitives.hashing")
-    assert re.findall(r"^## (.*)", module_page("hashing", module), re.MULTILINE) == list(module.__all__)
+    module = import_module("p2pledger.oversight.contract_texts")
+    assert re.findall(r"^## (.*)", module_page("contract-texts", module), re.MULTILINE) == list(module.__all__)
 
 
 @pytest.mark.parametrize("page", PAGES_WITH_TABLES)

@@ -116,6 +116,10 @@ def sample_messages() -> list[messages.Message]:
     block, digests = Block(header(), ()).encode(), (b"1" * 32, b"2" * 32)
     return [
         messages.BatchMessage(b"a batch"),
+        messages.BatchForLeader(b"a small batch"),
+        messages.Ping(70_000),
+        messages.Pong(70_000),
+        messages.QuorumDistance(85),
         messages.WantBatches(digests),
         messages.ProposalMessage(block, vote().encode()),
         messages.VoteMessage(vote().encode()),

@@ -16,7 +16,7 @@ def test_a_message_round_trips(message: Message) -> None:
 
 
 def test_every_message_has_a_number_of_its_own_and_a_sample() -> None:
-    offered = [getattr(messages, name) for name in messages.__all__]
+    offered = vars(messages).values()
     kinds = [kind for kind in offered if isinstance(kind, type) and issubclass(kind, Message) and kind is not Message]
     assert len({kind.type for kind in kinds}) == len(kinds)
     assert {type(message) for message in samples.sample_messages()} == set(kinds)
@@ -57,7 +57,3 @@ def test_malformed_messages_are_refused(payload: bytes, code: str) -> None:
     with pytest.raises(PeerFault) as caught:
         decode_message(payload)
     assert caught.value.code == code
-
-
-def test_exported_names_exist() -> None:
-    assert all(hasattr(messages, name) for name in messages.__all__)

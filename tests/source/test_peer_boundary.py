@@ -9,7 +9,7 @@ SERVER = Path(p2pledger.__file__).parent / "engine" / "server"
 
 
 def files_with(pattern: str) -> set[str]:
-    return {path.name for path in SERVER.glob("*.py") if re.search(pattern, path.read_text(encoding="utf-8"))}
+    return {path.name for path in SERVER.rglob("*.py") if re.search(pattern, path.read_text(encoding="utf-8"))}
 
 
 def test_the_mutable_peer_is_imported_only_to_create_and_recognise_it() -> None:
