@@ -11,11 +11,12 @@ import re
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import date
 from functools import lru_cache
 from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.dates import day_of_date, day_text
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_day
 
@@ -26,18 +27,9 @@ _MOMENT: Final = re.compile(r"([^T ]+)(?:[T ]+(\d{1,2}):(\d{2})(?::(\d{2})(?:\.0
 _CYCLE: Final = re.compile(r"P?(\d{1,4})([DWMQHY])(?:L([01]))?", re.ASCII | re.IGNORECASE)
 _MONTHS_OF: Final = {"M": 1, "Q": 3, "H": 6, "Y": 12}
 
-
-def _first_days() -> tuple[int, ...]:
-    days, first = [], 0
-    for year in range(_FIRST_YEAR, _LAST_YEAR + 2):
-        february = 29 if year % 4 == 0 and (year % 100 != 0 or year % 400 == 0) else 28
-        for length in (31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31):
-            days.append(first)
-            first += length
-    return tuple(days)
-
-
-MONTHS: Final = _first_days()
+MONTHS: Final = tuple(
+    day_of_date(date(year, month, 1)) for year in range(_FIRST_YEAR, _LAST_YEAR + 2) for month in range(1, 13)
+)
 """The first day of each month, in days since 1970-01-01."""
 _END: Final = MONTHS[-12]
 """The first day after the supported dates, in days since 1970-01-01.
