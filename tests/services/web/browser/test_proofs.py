@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 from selenium.webdriver.common.keys import Keys
 
+from p2pledger._reference.ed25519 import verify_zip215
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cluster.restarts import Survivors, rewritten_past, voted_by_one
+from tests.core import curve
 from tests.engine.ledger.certified_chain import CHAIN, GENESIS
 from tests.engine.network import handover
 from tests.polling import wait_until
@@ -50,6 +52,31 @@ def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -
     assert set(expected) >= {1, 3, 8, 17, "refused"}
     page.driver.set_script_timeout(60)
     assert page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], GENESIS.hash.hex()) == expected
+
+
+SIGNATURE_VERDICTS = """
+const [cases, done] = arguments;
+Promise.all([import("./proof/ed25519.js"), import("./proof/bytes.js")])
+  .then(([{ isSignature }, { bytesOf }]) => cases.map((parts) => isSignature(...parts.map(bytesOf))))
+  .then(done, (error) => done(String(error)));
+"""
+
+
+@pytest.mark.slow
+def test_the_page_verifies_signatures_by_zip_215(page: Page) -> None:
+    """The cases have points of small and mixed order, non-canonical encodings and unreduced scalars."""
+    page.open("?proofs")
+    small = curve.small_order_encodings()
+    cases = [(each.key, each.signature, each.message) for each in curve.pool()]
+    expected = [each.valid for each in curve.pool()]
+    cases += [(key, point + bytes(32), b"Zcash") for key in small for point in small]
+    assert verify_zip215(*cases[-1])
+    expected += [True] * len(small) ** 2
+    cases += [(small[0][1:], small[0] + bytes(32), b""), (small[0], small[0], b"")]
+    expected += [False, False]
+    page.driver.set_script_timeout(60)
+    texts = [[part.hex() for part in case] for case in cases]
+    assert page.driver.execute_async_script(SIGNATURE_VERDICTS, texts) == expected
 
 
 @pytest.mark.slow

@@ -2,7 +2,7 @@
 
 import { ascii, equal, join } from "./bytes.js";
 import { Fields } from "./fields.js";
-import { sha256 } from "./hashes.js";
+import { sha256 } from "../vendor/noble.js";
 import { Refused } from "./refused.js";
 
 /** The tables that proofs speak of, by number, with the width of their keys. */

@@ -4,7 +4,7 @@
 
 import { Problem } from "../api.js";
 import { ascii, bytesOf, hexOf, join } from "../proof/bytes.js";
-import { sha256 } from "../proof/hashes.js";
+import { sha256 } from "../vendor/noble.js";
 import { decode, encode } from "../proof/messagepack.js";
 import SCHEMAS from "../schemas.js";
 
