@@ -201,7 +201,7 @@ linearizability: $(TOOLS_STAMP)
 	@build/check-history build/history.json
 
 model: $(INSTALL_STAMP)
-	@$(BIN)/python -m p2pledger sim model
+	@$(BIN)/python -m p2pledger bench sim model
 
 tsan: $(TOOLS_STAMP)
 	@$(call BUILD_COPY,tsan,P2PLEDGER_SANITIZE=thread)

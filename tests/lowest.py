@@ -53,7 +53,7 @@ def smoke(python: Path, scratch: Path) -> None:
     try:
         run("tx transfer broker-1 broker-2 CNY@ICBC 5")
         assert json.loads(run("holdings broker-2 --json"))
-        with subprocess.Popen([*program, "web", "--port", "0"], stderr=subprocess.PIPE, **options) as web:
+        with subprocess.Popen([*program, "node", "web", "--port", "0"], stderr=subprocess.PIPE, **options) as web:
             try:
                 found = re.search(r"http://127\.0\.0\.1:(\d+)", line := web.stderr.readline())
                 assert found, line

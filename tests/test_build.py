@@ -137,7 +137,7 @@ def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core
     said = install(python, copy_sources(tmp_path / "source", for_compiler=False), CC="/bin/false")
     assert "REFERENCE CORE" in said
     assert list((libraries_of(tmp_path / "environment") / "p2pledger").glob("_core.*.so")) == []
-    assert "reference core" in run(python, "-m", "p2pledger", "version").lower()
+    assert "reference core" in run(python, "-m", "p2pledger", "node", "version").lower()
     shutil.rmtree(tmp_path / "source")
     assert "| who may |" in run(python, "-m", "p2pledger", "docs", "operations", "transfer")
     manual = Path(run(python, "-m", "p2pledger", "docs", "--path").strip())
@@ -161,7 +161,7 @@ def test_from_a_wheel_the_examples_run_and_have_types(tmp_path: Path) -> None:
     )
     [wheel] = tmp_path.glob("*.whl")
     install(python, wheel)
-    assert ("compiled core" in run(python, "-m", "p2pledger", "version")) == core.compiled
+    assert ("compiled core" in run(python, "-m", "p2pledger", "node", "version")) == core.compiled
     assert_first_example_runs(python)
     for example in EXAMPLES:
         copy = shutil.copy(example, tmp_path / f"example_{example.name}")

@@ -18,7 +18,6 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cli.layout import former_spellings
 from tests.documented_commands import DOCUMENTS, MARKED_BLOCK, REPOSITORY, RUN_ELSEWHERE, commands, run_all
 
 
@@ -58,16 +57,6 @@ def test_commands_are_run_or_say_why_not(path: Path) -> None:
         and not re.search(r"^<!-- (runnable|not run: .+) -->\n+\Z", text[: block.start()], re.MULTILINE)
     ]
     assert unmarked == []
-
-
-def test_documents_use_the_visible_spellings() -> None:
-    """Former spellings still work, but the help does not show them. The changelog is exempt."""
-    former = "|".join(old.replace(" ", r"\s+") for old in former_spellings())
-    hidden = re.compile(rf"(?:[`'/(]|\$ |^ *)p2pledger\s+({former})(?![\w-])", re.MULTILINE)
-    assert hidden.findall("$ p2pledger market open-repo\n`p2pledger repo open`") == ["market open-repo"]
-    deployed = filter(Path.is_file, REPOSITORY.glob("deploy/**/*"))
-    paths = [path for path in (*DOCUMENTS, *deployed) if path.name != "CHANGELOG.md"]
-    assert [(path.name, old) for path in paths for old in hidden.findall(path.read_text("utf-8"))] == []
 
 
 SAMPLE = """\

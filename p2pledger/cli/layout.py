@@ -1,7 +1,7 @@
-"""The table of all commands, grouped by noun, with their former spellings. ``tree.py`` builds commands from it.
+"""The table of all commands, grouped by noun. ``tree.py`` builds commands from it.
 
 The command of a ledger operation is not listed: the operation declares its path, and ``members_of`` adds it to its
-group. A former spelling is released: it stays in the table and keeps working.
+group.
 
 The hints that point to the commands of a feature stand here too, so that a command is renamed or removed in one file.
 """
@@ -25,17 +25,10 @@ class Entry(NamedTuple):
     """The commands of a group, in addition to its operations and those of its Typer. None for a command."""
     operation: str = ""
     """The ledger operation from whose schema the command is generated."""
-    was: str = ""
-    """The former spelling."""
 
 
-def _group(name: str, summary: str, *members: Entry, target: str = "", was: str = "") -> Entry:
-    return Entry(name, summary, target, members, was=was)
-
-
-def _moved(name: str, summary: str, target: str, was: str = "") -> Entry:
-    """Return the entry of a command that used to be at the top level, under the name ``was`` or else the same name."""
-    return Entry(name, summary, target, was=was or name)
+def _group(name: str, summary: str, *members: Entry, target: str = "") -> Entry:
+    return Entry(name, summary, target, members)
 
 
 _CLUSTER: Final = _group(
@@ -80,7 +73,7 @@ _CONTRACT: Final = _group(
     Entry("service", "Have the ledger pay a bond's coupons and principal.", "trading.agreements:service"),
     Entry("list", "List a party's contracts and their next events.", "trading.agreements:listed"),
     Entry("status", "Show a contract on the ledger.", "trading.agreements:status"),
-    _moved("portfolio", "Sum the cash flows of a party's contracts by month.", "trading.agreements:portfolio"),
+    Entry("portfolio", "Sum the cash flows of a party's contracts by month.", "trading.agreements:portfolio"),
     target="trading.contract_files:app",
 )
 
@@ -118,7 +111,6 @@ _MARKET: Final = _group(
         Entry("apply", "Bring the venues of a file onto the ledger.", "trading.venue_file:apply"),
         Entry("conformance", "Test a venue's connection, step by step.", "trading.venue_file:conformance"),
         target="oversight.venue:venue_app",
-        was="venue",
     ),
     _group(
         "offer",
@@ -131,14 +123,12 @@ _MARKET: Final = _group(
         Entry("list", "List the indications and requests to everybody.", "trading.board:board"),
         Entry("negotiations", "List the open postings by a party or to it.", "trading.board:negotiations"),
     ),
-    _group("credit", "Manage credit lines, limits and committed positions.", target="trading.credit:app", was="credit"),
-    _group(
-        "penalties", "Set and list penalties for settlement fails.", target="trading.penalties:app", was="penalties"
-    ),
+    _group("credit", "Manage credit lines, limits and committed positions.", target="trading.credit:app"),
+    _group("penalties", "Set and list penalties for settlement fails.", target="trading.penalties:app"),
     _group(
         "obligation",
         "List, pay, set off and write off debts.",
-        _moved("list", "List a party's payables and receivables.", "trading.obligations:obligations", "obligations"),
+        Entry("list", "List a party's payables and receivables.", "trading.obligations:obligations"),
     ),
     Entry("values", "List a publisher's prices and rates, with corrections.", "trading.values:values"),
 )
@@ -147,13 +137,11 @@ _PARTY: Final = _group(
     "party",
     "Register parties; see their tasks, income and permissions.",
     Entry("list", "List all parties.", "holdings.directory:parties"),
-    _moved("tasks", "List the actions that a party must take, by deadline.", "trading.tasks:tasks"),
-    _moved("income", "List announced interest and dividends due to a party.", "holdings.income:income"),
-    _moved("investor", "Show an investor's holdings across all registers.", "holdings.positions:investor"),
-    _moved("parked", "List scheduled tasks that are parked after a fault.", "operating.parked:parked"),
-    _group(
-        "permissions", "Set and explain permissions.", target="oversight.permissions:permissions_app", was="permissions"
-    ),
+    Entry("tasks", "List the actions that a party must take, by deadline.", "trading.tasks:tasks"),
+    Entry("income", "List announced interest and dividends due to a party.", "holdings.income:income"),
+    Entry("investor", "Show an investor's holdings across all registers.", "holdings.positions:investor"),
+    Entry("parked", "List scheduled tasks that are parked after a fault.", "operating.parked:parked"),
+    _group("permissions", "Set and explain permissions.", target="oversight.permissions:permissions_app"),
     _group(
         "lei",
         "Check and onboard parties by GLEIF's files.",
@@ -172,22 +160,22 @@ _PARTY: Final = _group(
 _ACCOUNT: Final = _group(
     "account",
     "Open accounts; positions, approvals, freezes and key recovery.",
-    _moved("positions", "Show holdings by bucket, with their encumbrances.", "holdings.positions:positions"),
-    _moved("follow", "Stream the events of an account.", "holdings.follow:follow"),
-    _moved("look-through", "List the beneficial owners of an omnibus holding.", "holdings.positions:look_through"),
+    Entry("positions", "Show holdings by bucket, with their encumbrances.", "holdings.positions:positions"),
+    Entry("follow", "Stream the events of an account.", "holdings.follow:follow"),
+    Entry("look-through", "List the beneficial owners of an omnibus holding.", "holdings.positions:look_through"),
     _group(
         "escrow",
         "Hold units for a beneficiary under conditions.",
         Entry("secret", "Show a hash lock's status and revealed secret.", "holdings.escrow:secret"),
     ),
-    _group("orders", "Issue, list and appeal regulatory orders.", target="oversight.orders:orders_app", was="orders"),
+    _group("orders", "Issue, list and appeal regulatory orders.", target="oversight.orders:orders_app"),
     _group(
         "approval",
         "Approve or reject what a colleague has prepared.",
         _group("raw", "The ledger operations behind these commands."),
         target="trading.approvals:app",
     ),
-    _group("recovery", "Replace lost or stolen keys.", target="governance.recovery:app", was="recovery"),
+    _group("recovery", "Replace lost or stolen keys.", target="governance.recovery:app"),
 )
 
 _ASSET: Final = _group(
@@ -195,18 +183,18 @@ _ASSET: Final = _group(
     "Define and issue assets; holders and corporate actions.",
     Entry("list", "List all assets.", "holdings.directory:assets"),
     Entry("show", "Show an asset with its governing law and documents.", "holdings.directory:show_asset"),
-    _moved("holders", "List the holders of an asset.", "holdings.positions:holders"),
+    Entry("holders", "List the holders of an asset.", "holdings.positions:holders"),
     _group(
         "action",
         "Announce and fund corporate actions.",
-        _moved("list", "List the corporate actions of an asset.", "holdings.income:actions", "actions"),
+        Entry("list", "List the corporate actions of an asset.", "holdings.income:actions"),
         Entry("show", "Show a reorganisation and its elections.", "holdings.reorganisations:show"),
         Entry("outturns", "List what reorganisations would bring a party.", "holdings.reorganisations:outturns"),
     ),
     _group(
         "link",
         "Move units between registers, and reconcile mirrors.",
-        _moved("breaks", "List mirrors that disagree with their registers.", "trading.tasks:breaks"),
+        Entry("breaks", "List mirrors that disagree with their registers.", "trading.tasks:breaks"),
     ),
 )
 
@@ -301,8 +289,8 @@ _REPORT: Final = _group(
     "Report trades, fails and exposure; export and query tables.",
     Entry("costs", "Compare a consortium with one registrar and with T+1.", "measurement.costs:costs"),
     Entry("pfmi", "Write a disclosure against the PFMI.", "oversight.pfmi:pfmi"),
-    _moved("export", "Export tables as Parquet, CSV or JSON Lines.", "holdings.data:export"),
-    _moved("sql", "Query the ledger in SQL.", "holdings.data:sql"),
+    Entry("export", "Export tables as Parquet, CSV or JSON Lines.", "holdings.data:export"),
+    Entry("sql", "Query the ledger in SQL.", "holdings.data:sql"),
     target="oversight.reports:app",
 )
 
@@ -321,8 +309,8 @@ _AUDIT: Final = _group(
 _PROOF: Final = _group(
     "proof",
     "Prove holdings, records and finality to outsiders.",
-    _moved("certificate", "Write a file that proves a block final.", "proofs.certificate:certificate"),
-    _group("light", "Check headers and holdings as a light client.", target="proofs.light:app", was="light"),
+    Entry("certificate", "Write a file that proves a block final.", "proofs.certificate:certificate"),
+    _group("light", "Check headers and holdings as a light client.", target="proofs.light:app"),
     target="proofs.proof:app",
 )
 
@@ -331,40 +319,37 @@ _NODE: Final = _group(
     "Run an institution's node, its explorer and its storage.",
     Entry("drill", "Test a backup, without touching the network.", "operating.drill:drill"),
     Entry("recover", "Recover a validator that lost its disk or vote log.", "operating.recover:recover"),
-    _moved("web", "Serve the explorer and the HTTP API.", "operating.web:app"),
-    _group("storage", "Show disk use, and prune old blocks.", target="operating.storage:app", was="storage"),
-    _moved("doctor", "Check whether this machine is fit to run nodes.", "operating.doctor:doctor"),
-    _moved("version", "Show the versions of the package, its core and Python.", "tree:version"),
+    Entry("web", "Serve the explorer and the HTTP API.", "operating.web:app"),
+    _group("storage", "Show disk use, and prune old blocks.", target="operating.storage:app"),
+    Entry("doctor", "Check whether this machine is fit to run nodes.", "operating.doctor:doctor"),
+    Entry("version", "Show the versions of the package, its core and Python.", "tree:version"),
     target="operating.node:app",
 )
 
 _NETWORK: Final = _group(
     "network",
     "Found and govern a network; inspect blocks and forks.",
-    _group("genesis", "Found a network with other institutions.", target="operating.genesis:app", was="genesis"),
-    _moved("rulebook", "Print the rules in force, or their history.", "governance.rulebook:rulebook"),
+    _group("genesis", "Found a network with other institutions.", target="operating.genesis:app"),
+    Entry("rulebook", "Print the rules in force, or their history.", "governance.rulebook:rulebook"),
     Entry(
         "definitions", "Propose ISO 20022 and FIX definitions for the rulebook.", "governance.definitions:definitions"
     ),
-    _group(
-        "proposal", "Change members, validators and rules by vote.", target="governance.proposals:app", was="proposal"
-    ),
-    _group("validators", "Show and change the validator set.", target="governance.validators:app", was="validators"),
-    _group("rules", "Show and upgrade the rules version.", target="governance.rules:app", was="rules"),
-    _group("readers", "Show and change who may read the ledger.", target="governance.readers:app", was="readers"),
-    _moved("capacity", "Show the block limits, and their reasons.", "governance.capacity:capacity"),
-    _group("stake", "Stake native money on block producers.", target="governance.stake:app", was="stake"),
+    _group("proposal", "Change members, validators and rules by vote.", target="governance.proposals:app"),
+    _group("validators", "Show and change the validator set.", target="governance.validators:app"),
+    _group("rules", "Show and upgrade the rules version.", target="governance.rules:app"),
+    _group("readers", "Show and change who may read the ledger.", target="governance.readers:app"),
+    Entry("capacity", "Show the block limits, and their reasons.", "governance.capacity:capacity"),
+    _group("stake", "Stake native money on block producers.", target="governance.stake:app"),
     _group(
         "delegates",
         "Elect block producers (dpos).",
-        _moved("vote", "Vote for a delegate with native money.", "governance.stake:delegate", "delegate"),
-        _moved("unvote", "Withdraw a vote for a delegate.", "governance.stake:undelegate", "undelegate"),
+        Entry("vote", "Vote for a delegate with native money.", "governance.stake:delegate"),
+        Entry("unvote", "Withdraw a vote for a delegate.", "governance.stake:undelegate"),
         target="governance.stake:delegates_app",
-        was="delegates",
     ),
-    _group("block", "Inspect blocks.", target="holdings.inspect:block_app", was="block"),
-    _group("fork", "Inspect reorganisations, forks and equivocation.", target="proofs.fork:app", was="fork"),
-    _group("restart", "Restart a network that has lost its quorum.", target="operating.restart:app", was="restart"),
+    _group("block", "Inspect blocks.", target="holdings.inspect:block_app"),
+    _group("fork", "Inspect reorganisations, forks and equivocation.", target="proofs.fork:app"),
+    _group("restart", "Restart a network that has lost its quorum.", target="operating.restart:app"),
 )
 
 _BENCH: Final = _group(
@@ -376,8 +361,8 @@ _BENCH: Final = _group(
     Entry("merge", "Join the results of several load generators.", "measurement.bench_load:merge"),
     Entry("two-ledgers", "Measure trades across two linked clusters.", "measurement.two_ledgers:speed"),
     Entry("link-faults", "Check those trades while processes are killed.", "measurement.two_ledgers:faults"),
-    _moved("tune", "Find the parameters with the lowest latency.", "measurement.tune:tune"),
-    _group("sim", "Run nodes in a deterministic simulation.", target="measurement.sim:app", was="sim"),
+    Entry("tune", "Find the parameters with the lowest latency.", "measurement.tune:tune"),
+    _group("sim", "Run nodes in a deterministic simulation.", target="measurement.sim:app"),
     target="measurement.bench:app",
 )
 
@@ -521,6 +506,7 @@ MAIN_COMMANDS: Final = {"bench": ("size", "load", "finality", "tune", "compare")
 """The commands with which the help of a large group begins."""
 
 GUESSES: Final = {
+    "actions": ("asset action list",),
     "balance": ("holdings",),
     "balances": ("holdings",),
     "account balance": ("holdings", "account positions"),
@@ -529,8 +515,11 @@ GUESSES: Final = {
     "cluster status": ("cluster ps",),
     "cluster start": ("cluster up",),
     "cluster stop": ("cluster down",),
+    "delegate": ("network delegates vote",),
+    "undelegate": ("network delegates unvote",),
     "draft approve": ("draft sign", "account approval approve"),
     "network status": ("node status", "cluster ps"),
+    "obligations": ("market obligation list",),
     "tx status": ("tx show",),
 }
 """The commands that are suggested for a likely guess, where the nearest spelling would mislead."""
@@ -656,9 +645,6 @@ ABOUT_TASKS: Final = {
 }
 """The hint that is printed below a list of tasks, by the kind of task that it explains."""
 
-_LAST_FLAT_CODE: Final = 134
-"""The operations up to this code were released as ``p2pledger market NAME``, before they had groups."""
-
 
 @cache
 def _operations() -> dict[str, list[tuple[Entry, str]]]:
@@ -667,13 +653,12 @@ def _operations() -> dict[str, list[tuple[Entry, str]]]:
     from p2pledger.primitives.schema.forms import operation_name
 
     groups: dict[str, list[tuple[Entry, str]]] = {}
-    for code, kind in sorted(all_operations().items()):
+    for _, kind in sorted(all_operations().items()):
         (path, _, name), operation = kind.command.path.rpartition(" "), operation_name(kind)
-        was = f"market {operation.replace('_', '-')}" if code <= _LAST_FLAT_CODE and kind.exists_in(5) else ""
         group = groups.setdefault(path, [])
         previous = group[-1][0].name if group else ""
         after = previous if kind.command.after is None else kind.command.after
-        group.append((Entry(name, kind.command.summary, operation=operation, was=was), after))
+        group.append((Entry(name, kind.command.summary, operation=operation), after))
     return groups
 
 
@@ -697,8 +682,3 @@ def entries_below(group: Entry = ROOT, path: str = "", *, operations: bool = Tru
     for entry in members_of(group, path) if operations else group.members or ():
         yield (below := f"{path} {entry.name}".lstrip()), entry
         yield from entries_below(entry, below, operations=operations)
-
-
-def former_spellings() -> dict[str, str]:
-    """Return the present spelling for each former one."""
-    return {entry.was: path for path, entry in entries_below() if entry.was not in ("", path)}

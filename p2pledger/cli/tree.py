@@ -26,7 +26,7 @@ _SIBLING_SIMILARITY: Final = 0.85
 
 
 class Group(TyperGroup):
-    """A command group of ``layout.py``: its Typer's commands, its other members, and hidden former spellings."""
+    """A command group of ``layout.py``: its Typer's commands, and its other members."""
 
     entry = ROOT
 
@@ -39,12 +39,6 @@ class Group(TyperGroup):
         entries = members_of(self.entry, self.path) if self.path else self.entry.members or ()
         return {entry.name: entry for entry in entries}
 
-    def former(self) -> dict[str, tuple[str, Entry]]:
-        """Return the present spelling and the entry for each hidden name of this group."""
-        entries = entries_below(operations=self.path == "market")
-        spellings = ((entry.was.rpartition(" "), path, entry) for path, entry in entries if entry.was)
-        return {name: (path, entry) for (group, _, name), path, entry in spellings if group == self.path}
-
     def visible(self) -> list[str]:
         own = _built(_load(self.entry.target)).commands if self.entry.target else {}
         names = [*(name for name, found in own.items() if not found.hidden), *self.members()]
@@ -52,7 +46,7 @@ class Group(TyperGroup):
         return sorted(names, key=lambda name: main.index(name) if name in main else len(main))
 
     def list_commands(self, ctx: Any) -> list[str]:
-        return list(dict.fromkeys([*self.visible(), *self.former()]))
+        return self.visible()
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands and (found := self._build(cmd_name)):
@@ -70,10 +64,6 @@ class Group(TyperGroup):
             return own
         if entry := self.members().get(name):
             return _command_of(entry)
-        if former := self.former().get(name.replace("_", "-")):
-            found = _command_of(former[1], is_former=True)
-            found.name, found.hidden = name, True
-            return found
         return None
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
@@ -87,7 +77,7 @@ class Group(TyperGroup):
         return super().resolve_command(ctx, args)
 
     def _nearest(self, typo: str) -> list[str]:
-        """Return the visible spellings whose name, or former name, is closest to a mistyped one."""
+        """Return the commands whose name is closest to a mistyped one. ``market`` also knows operations' names."""
         from difflib import get_close_matches
 
         if meant := GUESSES.get(f"{self.path} {typo}".lstrip()):
@@ -97,7 +87,11 @@ class Group(TyperGroup):
         for path in sorted(paths, key=lambda path: (not path.startswith("tx "), path.count(" "))):
             if self.path or not path.startswith("tx raw "):  # Each has a simpler command.
                 spellings.setdefault(path.rpartition(" ")[2], []).append(f"p2pledger {path}")
-        spellings |= {name: [f"p2pledger {path}"] for name, (path, _) in self.former().items()}
+        if self.path == "market":
+            operations = (
+                (entry.operation.replace("_", "-"), path) for path, entry in entries_below() if entry.operation
+            )
+            spellings |= {name: [f"p2pledger {path}"] for name, path in operations}
         spellings |= {name: [name] for name in self.visible()}
         names = get_close_matches(typo, self.visible(), n=1, cutoff=_SIBLING_SIMILARITY)
         names += get_close_matches(typo, spellings, n=1)
@@ -162,11 +156,11 @@ def _paths_in_app(app: typer.Typer, path: str) -> Iterator[str]:
             yield from _paths_in_app(group.typer_instance, f"{path} {group.name}")
 
 
-def _command_of(entry: Entry, *, is_former: bool = False) -> Any:
+def _command_of(entry: Entry) -> Any:
     if entry.operation:
         from p2pledger.cli.trading.market import operation_command
 
-        found = operation_command(entry.operation, whole_units=not is_former)
+        found = operation_command(entry.operation)
     elif entry.members is not None:
         found = Group(help=entry.summary, no_args_is_help=True, rich_markup_mode=None)
         found.entry = entry

@@ -6,7 +6,6 @@ import re
 import sys
 from collections.abc import Sequence
 from copy import copy
-from enum import StrEnum
 from typing import Any, Final
 
 import typer
@@ -17,18 +16,6 @@ from p2pledger.cli.output import ExitCode, emit_error
 
 _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
 """Click's usage error. It is found through Typer, whose versions keep Click in different places."""
-
-
-class Heading(StrEnum):
-    """The sections of the help of earlier releases, kept for scripts that import them."""
-
-    START = "Start here"
-    TRADE = "Trade and settle"
-    HOLD = "See who holds what"
-    OVERSEE = "Oversee the market"
-    PROVE = "Check and prove"
-    GOVERN = "Govern the network"
-    MEASURE = "Measure and simulate"
 
 
 class Commands(TyperGroup):

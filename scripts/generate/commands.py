@@ -10,7 +10,7 @@ from typing import Any
 import typer
 
 from p2pledger.cli.app import app
-from p2pledger.cli.layout import SECTIONS, entries_below, former_spellings
+from p2pledger.cli.layout import SECTIONS, entries_below
 from p2pledger.cli.output import ExitCode
 from p2pledger.cli.tree import Group
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
@@ -34,7 +34,7 @@ Data go to stdout and messages to stderr. `--json` prints one object, whose `sch
 [Operations](operations.md) takes the fields of its operation as options. `--allow-stale` may follow any command.
 `p2pledger --install-completion` sets up completion for your shell; `--show-completion` prints the script.
 
-Such a command spells some options more plainly than the fields of its operation. Both spellings work, but not together:
+Such a command spells some options more plainly than the fields of its operation:
 
 | field | option | example |
 |---|---|---|
@@ -98,17 +98,6 @@ def commands_of(command: Any, context: Any, path: str) -> Iterator[tuple[str, An
             yield from commands_of(below, inner, f"{path} {name}")
 
 
-def former_part() -> Iterator[str]:
-    yield from ("## Former spellings", "")
-    yield "These spellings keep working, with the same options, output and exit codes. The help does not list them."
-    yield from ("", "| group | former spelling → command in the group |", "|---|---|")
-    groups: dict[str, list[str]] = {}
-    for former, present in former_spellings().items():
-        group, _, rest = present.partition(" ")
-        groups.setdefault(group, []).append(f"`{former}` → `{rest}`")
-    yield from (f"| `{group}` | {', '.join(moves)} |" for group, moves in groups.items())
-
-
 def command_part(path: str, command: Any, context: Any) -> Iterator[str]:
     yield f"## {path.removeprefix('p2pledger ')}"
     yield ""
@@ -151,7 +140,7 @@ def command_pages() -> tuple[str, dict[str, str]]:
             pages[entry.name] = page_text(f"p2pledger {entry.name}", introduction, [*table, *parts[entry.name]])
         groups.append("")
     codes = [f"| {code} | {MEANINGS[name]} |" for name, code in vars(ExitCode).items() if name.isupper()]
-    index = COMMANDS.format(groups="\n".join(groups).rstrip()) + "\n".join([*codes, "", *former_part(), ""])
+    index = COMMANDS.format(groups="\n".join(groups).rstrip()) + "\n".join([*codes, ""])
     return index, pages
 
 

@@ -17,7 +17,7 @@ PUBLIC_METHODS = {
             read_barrier readers reconnect record_proof recovery reorganisation repo repos restrictions row rows
             rulebook sale sales settled settlements shortages signers simulate standing status storage submit
             submit_and_wait subscriptions supply tasks traders trading_order trading_orders transact transactions turns
-            unfinished use_strict_once
+            unfinished
             venue_report venue_standing view vote votes voting_rights wait_closed wait_settled""",
     },
     "cluster": {

@@ -22,8 +22,9 @@ def instruct(
     """``by`` sells 100 bonds to ``other``, or buys them where it is broker-6."""
     seller, buyer = sorted((by, other))
     entered = p2pledger(
-        "market", "instruct", "--by", by, "--counterparty", other, "--origin", "party", "--reference", reference,
-        "--trade-day", "2026-01-05", "--settle-day", day, "--calendar", calendar, "--tolerance", 0, "--leg-count", 2,
+        "instruction", "enter", "--by", by, "--counterparty", other, "--origin", "party", "--reference", reference,
+        "--trade-date", "2026-01-05", "--settlement-date", day, "--calendar", calendar, "--tolerance", 0,
+        "--leg-count", 2,
         "--legs", f"{seller},{buyer},{BOND},100; {buyer},{seller},{CASH},{price}", "--json", *place,
     )  # fmt: skip
     assert entered.code == 0, entered.talk

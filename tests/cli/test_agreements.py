@@ -47,7 +47,7 @@ def test_a_contract_is_agreed_upon_and_added_up(p2pledger: Command, place: Place
     assert "Cash flows to broker-5 from broker-6" in shown
     assert f"{after(362)}  interest     6.00  CNY@ICBC" in shown
     month = after(362)[:7]
-    added = p2pledger("portfolio", "broker-6", "--json", *place).values
+    added = p2pledger("contract", "portfolio", "broker-6", "--json", *place).values
     assert added["months"][-1] == {
         "month": month,
         "asset": "CNY@ICBC",
@@ -55,17 +55,17 @@ def test_a_contract_is_agreed_upon_and_added_up(p2pledger: Command, place: Place
         "pays": "206.00",
         "net": "-206.00",
     }
-    assert "206.00    0.00   206.00" in p2pledger("portfolio", "broker-5", *place).data
-    assert p2pledger("portfolio", "broker-5", "--asset", "CNY@CMBC", *place).data == ""
+    assert "206.00    0.00   206.00" in p2pledger("contract", "portfolio", "broker-5", *place).data
+    assert p2pledger("contract", "portfolio", "broker-5", "--asset", "CNY@CMBC", *place).data == ""
 
     def payoffs(who: str, *search: str) -> list[tuple[str, str, str]]:
-        flows = p2pledger("portfolio", who, "--flows", "--json", *search, *place).values["flows"]
+        flows = p2pledger("contract", "portfolio", who, "--flows", "--json", *search, *place).values["flows"]
         return [(each["date"], each["payoff"], each["contract"]) for each in flows]
 
     assert payoffs("broker-5", "--min-payoff", "6.01") == [(after(362), "200.00", identifier)]
     assert payoffs("broker-6", "--from", after(362), "--min-payoff", "-6") == [(after(362), "-6.00", identifier)]
     assert payoffs("broker-6", "--to", after(361), "--max-payoff", "0") == []
-    assert p2pledger("portfolio", "broker-6", "--min-payoff", "2", "--max-payoff", "1", *place).code == 2
+    assert p2pledger("contract", "portfolio", "broker-6", "--min-payoff", "2", "--max-payoff", "1", *place).code == 2
 
 
 def test_what_depends_on_a_rate_is_named(p2pledger: Command, place: Place, tmp_path: Path) -> None:
@@ -79,15 +79,15 @@ def test_what_depends_on_a_rate_is_named(p2pledger: Command, place: Place, tmp_p
     alone = p2pledger("contract", "agree", floating, *sides)
     assert (alone.code, "it names no publisher of SHIBOR" in alone.talk) == (1, True)
     identifier = p2pledger("contract", "agree", floating, "--publisher", "CSDC", "--json", *sides).values["contract"]
-    without = p2pledger("portfolio", "broker-7", *place)
+    without = p2pledger("contract", "portfolio", "broker-7", *place)
     assert (without.code, f"left out: {identifier}" in without.talk) == (1, True)
-    assert "205.00" in p2pledger("portfolio", "broker-7", "--assume", "SHIBOR=0.025", *place).data
+    assert "205.00" in p2pledger("contract", "portfolio", "broker-7", "--assume", "SHIBOR=0.025", *place).data
 
 
 def test_flows_take_a_calendar_of_the_ledger(p2pledger: Command, place: Place, tmp_path: Path) -> None:
-    hours = ("--opening-minute", "08:00", "--cut-off-minute", "16:00", "--settlement-minute", "12:00")
+    hours = ("--opening-time", "08:00", "--cut-off-time", "16:00", "--settlement-time", "12:00")
     days = ("--name", "COUPONS", "--zone", "UTC", "--weekend", "", "--holidays", after(182), "--late", "refuse")
-    made = p2pledger("market", "set-calendar", "--by", "CCDC", *days, *hours, *place)
+    made = p2pledger("market", "calendar", "set", "--by", "CCDC", *days, *hours, *place)
     assert made.code == 0, made.talk
     shifted = {"calendar": "COUPONS", "businessDayConvention": "CSF", "cycleAnchorDateOfInterestPayment": after(182)}
     file = saved(tmp_path / "loan.json", **shifted)

@@ -254,13 +254,13 @@ def test_a_clerks_hint_works_for_each_step_of_a_day(cluster, clerks, tmp_path, p
     trade = ledger.draft("trade", seller=BUYER, buyer=SELLER, security=BOND, quantity=5, price=f"500 {CASH}")
     posted = ledger.post(trade, by=BUYER).id.hex()
     ann("tx", "trade", SELLER, BUYER, BOND, 1, CASH, 10, "--draft", tmp_path / "own.draft")
-    terms = f"--trade-day 2026-01-05 --settle-day 2099-01-05 --legs {SELLER},{BUYER},{BOND},7"
+    terms = f"--trade-date 2026-01-05 --settlement-date 2099-01-05 --legs {SELLER},{BUYER},{BOND},7"
     for step in (
-        f"instruction affirm --instruction B --account {SELLER} --legs {digest}",
+        f"instruction affirm --instruction B --by {SELLER} --legs {digest}",
         f"instruction enter --by {SELLER} --counterparty {BUYER} --own-reference A {terms}",
-        f"instruction correct --instruction A --by {SELLER} --settle-day 2099-01-06",
-        f"instruction hold --instruction A --party {SELLER} --on on",
-        f"instruction hold --instruction A --party {SELLER} --on off",
+        f"instruction correct --instruction A --by {SELLER} --settlement-date 2099-01-06",
+        f"instruction hold --instruction A --by {SELLER}",
+        f"instruction hold --instruction A --by {SELLER} --off",
         f"instruction cancel --instruction A --by {SELLER}",
         f"tx transfer {SELLER} {BUYER} {CASH} 1",
         f"draft decline {posted} {SELLER}",

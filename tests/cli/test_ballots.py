@@ -41,7 +41,7 @@ def test_holders_elect_a_board_with_their_own_keys(p2pledger: Command, tmp_path:
             return done.data + done.talk * bool(code)
 
         day = datetime.now(UTC).date() + timedelta(days=1)
-        terms = f"--assets {SHARE} --record-day {day} --closes-ms {day + timedelta(days=6)}T12:00Z"
+        terms = f"--assets {SHARE} --record-date {day} --closes {day + timedelta(days=6)}T12:00Z"
         call = f"company ballot call --by broker-8 --question Board {terms} --candidates Ann,Bo,Cy --seats 2 --json"
         vote = json.loads(run("broker-8 CSDC", call))["object"][:8]
         assert "vote_not_open" in run("broker-1", f"company ballot cast broker-1 {vote} Ann", 1)

@@ -7,7 +7,7 @@ from tests.cli.commands import Command
 
 @pytest.mark.slow
 def test_both_times_stand_side_by_side_with_what_is_modelled(p2pledger: Command) -> None:
-    done = p2pledger("sim", "baseline", "--trades", 10, "--seed", 7)
+    done = p2pledger("bench", "sim", "baseline", "--trades", 10, "--seed", 7)
     assert done.code == 0, done.talk
     assert "two registers, T+1" in done.data
     assert "one ledger" in done.data
@@ -17,7 +17,7 @@ def test_both_times_stand_side_by_side_with_what_is_modelled(p2pledger: Command)
 
 @pytest.mark.slow
 def test_for_programs_it_is_one_object(p2pledger: Command) -> None:
-    done = p2pledger("sim", "baseline", "--trades", 10, "--seed", 7, "--json")
+    done = p2pledger("bench", "sim", "baseline", "--trades", 10, "--seed", 7, "--json")
     values = done.values
     assert (values["schema"], values["trades"], values["seed"]) == ("p2pledger.sim.baseline/1", 10, 7)
     before, ledger = values["before"], values["ledger"]
@@ -29,4 +29,4 @@ def test_for_programs_it_is_one_object(p2pledger: Command) -> None:
 
 
 def test_a_comparison_of_nothing_is_a_usage_error(p2pledger: Command) -> None:
-    assert p2pledger("sim", "baseline", "--trades", 0).code == 2
+    assert p2pledger("bench", "sim", "baseline", "--trades", 0).code == 2

@@ -35,7 +35,7 @@ def test_three_parties_negotiate_with_their_own_keys(p2pledger: Command, tmp_pat
             assert done.code == 0, done
             return done.data
 
-        terms = f"--security {BOND} --money {CASH} --quantity 1000 --expires-ms 1h"
+        terms = f"--security {BOND} --money {CASH} --quantity 1000 --expires 1h"
         made = run("broker-1", f"market board indicate --by broker-1 --side buy {terms} --price 100 --json")
         indication = json.loads(made)["object"]
         [line] = csv.DictReader(run("broker-2", f"market board list {BOND} --csv").lstrip("\ufeff").splitlines())

@@ -67,7 +67,7 @@ def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
         assert (line["book"], line["phase"], line["last"]) == ("FUND@VENUE-A", "continuous, halted", "20.1")
         run("VENUE-A", f"book resume {line['id'][:16]}")
         run("VENUE-A", "book phase FUND call")
-        run("VENUE-A", "book admit --venue VENUE-A --party broker-1 --on on")
+        run("VENUE-A", "book admit --venue VENUE-A --party broker-1")
         assert rows("VENUE-A", "book members VENUE-A") == [{"member": "broker-1"}]
 
         as_only("broker-1")

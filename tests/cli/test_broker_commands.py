@@ -57,7 +57,7 @@ def test_no_other_account_is_suggested_for_a_missing_sub_account(cluster, run_as
 
 @pytest.mark.slow
 def test_a_second_price_for_a_day_points_to_its_correction(cluster, run_as):
-    words = "market", "publish-value", "--by", "CSDC", "--name", BOND, "--day", "2026-01-05", "--value"
+    words = "market", "publish-value", "--by", "CSDC", "--name", BOND, "--date", "2026-01-05", "--value"
     assert run_as("CSDC", *words, "7").code == 0
     assert "market correct-value" in run_as("CSDC", *words, "8").talk
 
@@ -65,14 +65,14 @@ def test_a_second_price_for_a_day_points_to_its_correction(cluster, run_as):
 @pytest.mark.slow
 def test_a_brokers_penalties_include_those_of_its_sub_accounts(p2pledger):
     day = datetime.now(UTC).date() + timedelta(days=1)
-    terms = f"--reference T-1 --calendar X --trade-day {day} --settle-day {day} --legs {HERS},broker-2,{BOND},7"
+    terms = f"--reference T-1 --calendar X --trade-date {day} --settlement-date {day} --legs {HERS},broker-2,{BOND},7"
     with Cluster(1, seed=7) as cluster:
         for line in (
-            "market register-account --account broker-1 --owner broker-1 --custodian CSDC --tier broker --kind omnibus",
+            "account register --account broker-1 --owner broker-1 --custodian CSDC --tier broker --kind omnibus",
             "account open-sub --account broker-1 --customer broker-3",
             (
-                "market calendar set --by CSDC --name X --utc-offset +00:00 --opening-minute 08:00"
-                " --settlement-minute 14:00 --cut-off-minute 16:00 --late refuse"
+                "market calendar set --by CSDC --name X --utc-offset +00:00 --opening-time 08:00"
+                " --settlement-time 14:00 --cut-off-time 16:00 --late refuse"
             ),
             f"market penalties set-rules --by CSDC --calendar X --money {CASH} --publishers CSDC",
             f"instruction enter --by {HERS} --counterparty broker-2 {terms}",
@@ -81,5 +81,5 @@ def test_a_brokers_penalties_include_those_of_its_sub_accounts(p2pledger):
             result = p2pledger(*line.split(), "--directory", str(cluster.directory))
             assert result.code == 0, result.talk
         cluster.fast_forward("48h")
-        listed = p2pledger("penalties", "list", "broker-1", "--json", "--directory", str(cluster.directory))
+        listed = p2pledger("market", "penalties", "list", "broker-1", "--json", "--directory", str(cluster.directory))
     assert {line["reference"] for line in listed.values["lines"]} == {"T-1"}

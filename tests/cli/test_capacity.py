@@ -24,12 +24,21 @@ def test_validators_on_a_slow_link_lower_the_capacity_by_themselves(p2pledger: C
         return done
 
     with Cluster(2, seed=7, profile="public", engine="simplex", index=True, directory=tmp_path / "cluster") as cluster:
-        assert "work is not counted" in run("capacity").data
+        assert "work is not counted" in run("network", "capacity").data
         cluster.delay(*cluster.nodes, 40)
-        run("proposal", "make", *(f"--set={each}" for each in VOTED.split()), "--title", "Elastic", "--by", "CCDC")
+        run(
+            "network",
+            "proposal",
+            "make",
+            *(f"--set={each}" for each in VOTED.split()),
+            "--title",
+            "Elastic",
+            "--by",
+            "CCDC",
+        )
         for name in cluster.nodes:
-            run("proposal", "vote", 1, "yes", "--by", name)
-        run("proposal", "show", 1, "--wait")
+            run("network", "proposal", "vote", 1, "yes", "--by", name)
+        run("network", "proposal", "show", 1, "--wait")
 
         # Clients offer the new fee, and hand in again what a block had no room for.
         client, csdc, keys = (
@@ -48,9 +57,9 @@ def test_validators_on_a_slow_link_lower_the_capacity_by_themselves(p2pledger: C
         cluster.advance(timedelta(minutes=10))
         for _ in range(3):
             height = ledger.transfer("broker-1", "broker-2", BOND, 1).check().height
-        shown = run("capacity").data
+        shown = run("network", "capacity").data
         assert "3,145,728 bytes; 187,500 units of work" in shown
         assert "latency above the dead band" in shown
-        assert run("capacity", "--json", "--at", height).values["decisions"][0]["latency_ms"] > 25
-        assert run("capacity", "--json", "--at", outcomes[0].height).values["block_bytes"] == 4_194_304
+        assert run("network", "capacity", "--json", "--at", height).values["decisions"][0]["latency_ms"] > 25
+        assert run("network", "capacity", "--json", "--at", outcomes[0].height).values["block_bytes"] == 4_194_304
     run("verify")

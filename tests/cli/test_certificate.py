@@ -45,7 +45,7 @@ def test_each_block_can_be_proved_and_checked_far_from_any_node(p2pledger: Comma
     height = 1
     while True:
         file = tmp_path / f"{height}.final"
-        done = p2pledger("certificate", "--height", height, "--out", file, "--directory", made, "--json")
+        done = p2pledger("proof", "certificate", "--height", height, "--out", file, "--directory", made, "--json")
         if done.code:
             break
         told = done.values
@@ -85,7 +85,7 @@ def test_a_last_block_that_only_a_closing_block_proves_is_final(p2pledger: Comma
     assert unproved.code == 1
     assert f"no certificate proves the final blocks from height {tip.height} to {tip.height}" in unproved.talk
     refused = p2pledger(
-        "certificate", "--height", tip.height, "--out", tmp_path / "x", "--directory", cluster, "--json"
+        "proof", "certificate", "--height", tip.height, "--out", tmp_path / "x", "--directory", cluster, "--json"
     )
     assert refused.values["code"] == "no_certificate"
 
@@ -105,14 +105,16 @@ def test_a_last_block_that_only_a_closing_block_proves_is_final(p2pledger: Comma
         )
     assert p2pledger("verify", "--directory", cluster).code == 0
     file = tmp_path / "tip.final"
-    told = p2pledger("certificate", "--height", tip.height, "--out", file, "--directory", cluster, "--json").values
+    told = p2pledger(
+        "proof", "certificate", "--height", tip.height, "--out", file, "--directory", cluster, "--json"
+    ).values
     assert (told["height"], told["certified_height"], told["certified_epoch"]) == (tip.height, header.height, tip.epoch)
     assert p2pledger("verify", "--certificate", file, "--directory", made).code == 0
 
 
 def test_a_file_is_refused_with_its_reason(p2pledger: Command, made: Path, tmp_path: Path) -> None:
     file = tmp_path / "block.final"
-    assert p2pledger("certificate", "--height", 3, "--out", file, "--directory", made).code == 0
+    assert p2pledger("proof", "certificate", "--height", 3, "--out", file, "--directory", made).code == 0
     words = p2pledger("verify", "--certificate", file, "--directory", made)
     assert words.code == 0
     assert "as known here" in words.data

@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger import InvalidInput, P2PLedgerError, sync
 from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.notation.options import options_for
 from p2pledger.primitives.responses.contract_texts import ContractTexts
 from tests.market.features.contracts.contracts import option
 
@@ -48,7 +49,7 @@ def test_no_hash_lock_opens_for_a_beneficiary_that_may_not_hold_the_asset(p2pled
     ledger.market.open_escrow(**lock, expires_ms="1d").check()
     ledger.market.set_holder_rules(by="CSDC", asset=BOND, required="kyc").check()
     before = ledger.holdings("broker-1")[BOND]
-    options = [each for name, value in lock.items() for each in (f"--{name.replace('_', '-')}", value)]
+    options = options_for("open_escrow", lock)
     done = p2pledger("account", "escrow", "open", *options, "--expires", "1d", "-d", cluster.directory)
     assert (done.code != 0, "kyc" in done.talk + done.data) == (True, True), done
     with pytest.raises(P2PLedgerError) as raised:

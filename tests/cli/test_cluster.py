@@ -77,7 +77,7 @@ def test_a_cluster_in_the_background_from_its_start_to_its_verification(p2pledge
             (("holdings", "broker-1", "--node", "VENUE-Z"), "Did you mean VENUE-"),
             (("cluster", "kill", "VENUEA"), "Did you mean VENUE-A?"),
             (("cluster", "logs", "VENUEA"), "Did you mean VENUE-A?"),
-            (("block", "show", 9_999), "is not final here"),
+            (("network", "block", "show", 9_999), "is not final here"),
         ):
             wrong = p2pledger(*arguments, *place)
             assert wrong.code == 2
@@ -85,14 +85,14 @@ def test_a_cluster_in_the_background_from_its_start_to_its_verification(p2pledge
 
         # The block of the first transfer, as a table of trades.
         height = first.values["height"]
-        block = p2pledger("block", "show", height, "--json", *place).values
+        block = p2pledger("network", "block", "show", height, "--json", *place).values
         [row] = block["operations"]
         assert (row["what"], row["from"], row["to"], row["asset"]) == ("transfer", "broker-1", "broker-2", SHARE)
         assert (row["amount"], row["outcome"]) == ("100", "ok")
-        parent = p2pledger("block", "show", height - 1, "--json", *place).values
+        parent = p2pledger("network", "block", "show", height - 1, "--json", *place).values
         assert (block["parent"], block["after_ms"]) == (parent["id"], parent["time_ms"])
-        assert "broker-1" in p2pledger("block", "show", height, *place).data
-        assert p2pledger("block", "show", 0, "--json", *place).values["operations"] == []
+        assert "broker-1" in p2pledger("network", "block", "show", height, *place).data
+        assert p2pledger("network", "block", "show", 0, "--json", *place).values["operations"] == []
 
         # One node dies and comes back.
         assert "killed" in p2pledger("cluster", "kill", "VENUE-A", *place).data
@@ -114,7 +114,7 @@ def test_a_cluster_in_the_background_from_its_start_to_its_verification(p2pledge
         running = p2pledger("verify", "--json", *place)
         assert running.code == 0, running
         proof = directory / "running.final"
-        assert p2pledger("certificate", "--height", nodes[0]["height"], "--out", proof, *place).code == 0
+        assert p2pledger("proof", "certificate", "--height", nodes[0]["height"], "--out", proof, *place).code == 0
         assert p2pledger("verify", "--certificate", proof, *place).code == 0
     finally:
         down = p2pledger("cluster", "down", *place)
@@ -186,7 +186,7 @@ def test_a_cluster_begins_with_the_market_of_a_scenario(p2pledger: Command, tmp_
     try:
         up = p2pledger("cluster", "up", "--detach", "-n", 1, "--seed", 7, "--scenario", "joint_bond_ledger", *place)
         assert up.code == 0, up.talk
-        accredit = ("market", "accredit", "--issuer", "MOF", "--until-ms", "2099-01-01T00:00:00+08:00", *place)
+        accredit = ("party", "accredit", "--issuer", "MOF", "--until", "2099-01-01T00:00:00+08:00", *place)
         assert p2pledger(*accredit, "--by", "CSRC").code == 0
         assert p2pledger(*accredit, "--by", "broker-1").code == 1, "no regulator"
         assert "PBOC" in {path.stem for path in (tmp_path / "cluster" / "keys").iterdir()}

@@ -18,9 +18,11 @@ SHARE = "CNE100000007@CSDC"
 COMMANDS = [
     (), ("demo",), ("cluster",), ("cluster", "up"), ("cluster", "ps"), ("cluster", "logs"), ("cluster", "kill"),
     ("cluster", "restart"), ("cluster", "down"), ("keys",), ("keys", "new"), ("keys", "show"), ("tx",),
-    ("tx", "transfer"), ("tx", "trade"), ("tx", "show"), ("holdings",), ("block",), ("block", "show"), ("verify",),
-    ("certificate",), ("doctor",), ("version",), ("sim",), ("sim", "run"), ("sim", "views"), ("sim", "model"),
-    ("sim", "baseline"),
+    ("tx", "transfer"), ("tx", "trade"), ("tx", "show"), ("holdings",), ("network", "block",),
+    ("network", "block", "show"), ("verify",),
+    ("proof", "certificate",), ("node", "doctor",), ("node", "version",), ("bench", "sim",),
+    ("bench", "sim", "run"), ("bench", "sim", "views"), ("bench", "sim", "model"),
+    ("bench", "sim", "baseline"),
 ]  # fmt: skip
 
 
@@ -42,19 +44,19 @@ def test_every_command_explains_itself() -> None:
 @pytest.mark.slow
 def test_the_version_is_told_in_words_and_as_json(p2pledger_process: Command) -> None:
     assert p2pledger_process("--version").data == f"p2pledger {__version__}\n"
-    told = p2pledger_process("version", "--json").values
+    told = p2pledger_process("node", "version", "--json").values
     assert (told["schema"], told["version"]) == ("p2pledger.version/1", __version__)
     assert isinstance(told["core"]["compiled"], bool)
-    reference = p2pledger_process("version", "--json", P2PLEDGER_CORE="reference").values
+    reference = p2pledger_process("node", "version", "--json", P2PLEDGER_CORE="reference").values
     assert reference["core"]["compiled"] is False
 
 
 def test_the_doctor_looks_at_the_machine(p2pledger: Command, tmp_path: Path) -> None:
-    told = p2pledger("doctor", "--json", "--directory", tmp_path).values
+    told = p2pledger("node", "doctor", "--json", "--directory", tmp_path).values
     names = {check["name"] for check in told["checks"]}
     assert {"python", "core", "compiler", "open files", "disk fsync", "ports", "clock"} <= names
     assert list(tmp_path.iterdir()) == []
-    assert p2pledger("doctor", "--directory", tmp_path / "nowhere").code == 2
+    assert p2pledger("node", "doctor", "--directory", tmp_path / "nowhere").code == 2
 
 
 def test_keys_are_made_once_and_shown_without_their_secret(p2pledger: Command, tmp_path: Path) -> None:
@@ -90,9 +92,9 @@ def test_an_error_says_what_where_why_and_what_next(p2pledger: Command, tmp_path
         ("demo", "--validators", "99"),
         ("demo", "--kill", "--validators", "3"),
         ("demo", "--trades", "no/such/folder"),
-        ("sim", "run", "--seeds", "9..1"),
-        ("sim", "run", "--seeds", "1..2", "--seed", "1"),
-        ("block", "show", "minus"),
+        ("bench", "sim", "run", "--seeds", "9..1"),
+        ("bench", "sim", "run", "--seeds", "1..2", "--seed", "1"),
+        ("network", "block", "show", "minus"),
     ],
 )
 def test_wrong_usage_has_its_own_exit_code(p2pledger: Command, arguments: tuple[str, ...]) -> None:
@@ -106,7 +108,7 @@ def test_wrong_usage_has_its_own_exit_code(p2pledger: Command, arguments: tuple[
     [
         (("bogus", "--json"), "No such command 'bogus'."),
         (("holdings", "--json"), "Missing argument"),
-        (("block", "show", "minus", "--json"), "'minus' does not identify a block"),
+        (("network", "block", "show", "minus", "--json"), "'minus' does not identify a block"),
         (("tx", "transfer", "a", "b", SHARE, "-5", "--json"), "-5 is not an amount: amounts are positive"),
         (("tx", "trade", "a", "b", SHARE, "1", "CNY@ICBC", "-10.5", "--json"), "-10.5 is not an amount"),
         (("tx", "transfer", "a", "b", SHARE, "5", "--simulat", "--json"), "No such option: --simulat"),
@@ -121,9 +123,9 @@ def test_wrong_usage_is_told_to_programs_too(p2pledger: Command, arguments: tupl
 
 
 def test_json_works_where_nothing_is_wrong(p2pledger: Command) -> None:
-    done = p2pledger("version", "--json")
+    done = p2pledger("node", "version", "--json")
     assert (done.code, done.values["schema"]) == (0, "p2pledger.version/1")
-    assert p2pledger("version", "--json", "--help").code == 0
+    assert p2pledger("node", "version", "--json", "--help").code == 0
 
 
 def test_an_interruption_while_modules_are_loaded_is_silent() -> None:
@@ -166,7 +168,7 @@ def test_an_unexpected_error_is_one_line_and_a_way_to_learn_more(
 
 
 def test_a_file_that_the_machine_refuses_is_named(p2pledger: Command, tmp_path: Path) -> None:
-    done = p2pledger("sim", "run", "--seed", "1", "--seconds", "1", "--trace", tmp_path, "--json")
+    done = p2pledger("bench", "sim", "run", "--seed", "1", "--seconds", "1", "--trace", tmp_path, "--json")
     assert (done.code, done.values["code"], done.values["where"]) == (1, "file_system", str(tmp_path))
     assert "Is a directory" in done.talk
 
@@ -194,7 +196,7 @@ def test_a_closed_stderr_does_not_talk_into_the_data() -> None:
 
 
 def test_the_simulator_is_reached(p2pledger: Command) -> None:
-    told = p2pledger("sim", "run", "--seeds", "1..2", "--seconds", "1", "--json").values
+    told = p2pledger("bench", "sim", "run", "--seeds", "1..2", "--seconds", "1", "--json").values
     assert (told["schema"], told["seeds"], told["violations"]) == ("p2pledger.sim/1", 2, [])
     assert [run["seed"] for run in told["runs"]] == [1, 2]
 

@@ -26,25 +26,25 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
 
 def test_a_desk_grants_credit_checks_a_trade_and_sees_it_used(p2pledger: Command, place: Place) -> None:
     def market(line: str) -> None:
-        done = p2pledger("market", *line.split(), *place)
+        done = p2pledger(*line.split(), *place)
         assert done.code == 0, done.talk
 
     def check(amount: str, *more: str, venue: str = "VENUE-A") -> Any:
-        return p2pledger("credit", "check", "CCDC", MONEY, amount, "--venue", venue, *more, *place)
+        return p2pledger("market", "credit", "check", "CCDC", MONEY, amount, "--venue", venue, *more, *place)
 
-    market("authorise-venue --account CCDC --venue VENUE-A --on yes")
-    market(f"set-limit --grantor broker-8 --account CCDC --kind credit --asset {MONEY} --limit 1,000.50")
+    market("market venue authorise --by CCDC --venue VENUE-A")
+    market(f"market credit set-limit --grantor broker-8 --account CCDC --kind credit --asset {MONEY} --limit 1,000.50")
     assert check("1000.50", "--json").values["available"] == 100_050
     market(
-        "instruct --by CCDC --origin party --reference CREDIT-1 --trade-day 2026-01-05 --settle-day 2099-01-05 "
-        f"--tolerance 0 --leg-count 1 --legs CCDC,CSDC,{MONEY},600"
+        "instruction enter --by CCDC --origin party --reference CREDIT-1 --trade-date 2026-01-05 "
+        f"--settlement-date 2099-01-05 --tolerance 0 --leg-count 1 --legs CCDC,CSDC,{MONEY},600"
     )
     refused = check("500")
     assert (refused.code, f"no (credit_line): 400.50 {MONEY} available" in refused.data) == (1, True)
     assert "is not a venue" in check("1", venue="broker-1").talk
-    market("cancel --by CCDC --instruction CREDIT-1")
-    market(f"end-limit --by broker-8 --account CCDC --kind credit --asset {MONEY}")
-    line = p2pledger("credit", "show", "broker-8", *place).data.splitlines()[-1]
+    market("instruction cancel --by CCDC --instruction CREDIT-1")
+    market(f"market credit end-limit --by broker-8 --account CCDC --kind credit --asset {MONEY}")
+    line = p2pledger("market", "credit", "show", "broker-8", *place).data.splitlines()[-1]
     assert " ".join(line.split()) == f"credit CCDC broker-8 {MONEY} 1,000.50 0.00 0.00 0.00 600.00 600.00 ended"
 
 

@@ -41,7 +41,7 @@ def test_operations_are_drafted_too_and_wrong_files_are_named(
 ) -> None:
     path = tmp_path / "money.draft"
     fields = ("--source", "broker-2", "--target", "broker-1", "--asset", "CNY@ICBC", "--amount", 5)
-    assert "missing      broker-2" in p2pledger("market", "transfer", *fields, "--draft", path, *place).data
+    assert "missing      broker-2" in p2pledger("tx", "raw", "transfer", *fields, "--draft", path, *place).data
     nobody = p2pledger("draft", "sign", path, *place)
     assert (nobody.code, "missing: broker-2" in nobody.talk) == (2, True)
     stranger = p2pledger("draft", "sign", path, "broker-3", *place)

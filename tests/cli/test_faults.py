@@ -73,7 +73,7 @@ def test_what_goes_wrong_by_command_is_seen_and_set_right(p2pledger: Command, tm
     assert any(lines.batches_of.values())
 
 
-@pytest.mark.parametrize("command", [("cluster", "up"), ("sim", "run"), ("bench", "links")], ids=" ".join)
+@pytest.mark.parametrize("command", [("cluster", "up"), ("bench", "sim", "run"), ("bench", "links")], ids=" ".join)
 def test_a_manifest_that_is_wrong_is_refused_with_what_may_be_meant(
     p2pledger: Command, tmp_path: Path, command: tuple[str, ...]
 ) -> None:

@@ -19,6 +19,6 @@ from tests.cli.commands import Command
 def test_who_would_wait_in_vain_is_told_why(
     p2pledger: Command, place: tuple[str, str], arguments: tuple[str, ...], what: str
 ) -> None:
-    done = p2pledger("follow", *arguments, *place)
+    done = p2pledger("account", "follow", *arguments, *place)
     assert (done.code, done.data) == (2, "")
     assert what in done.talk

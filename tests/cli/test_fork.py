@@ -44,7 +44,7 @@ def fork(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, str]
 
 def test_a_double_sale_is_listed_with_those_who_signed_it(p2pledger: Command, fork: tuple[Path, dict]) -> None:
     folder, trades = fork
-    done = p2pledger("fork", "compare", folder / "a" / NODE, folder / "b" / NODE, "--json")
+    done = p2pledger("network", "fork", "compare", folder / "a" / NODE, folder / "b" / NODE, "--json")
     told = done.values
     assert (done.code, told["forked"]) == (1, True)
     assert [branch["is_certified"] for branch in told["branches"]] == [True, True]
@@ -55,7 +55,7 @@ def test_a_double_sale_is_listed_with_those_who_signed_it(p2pledger: Command, fo
         "broker-2": ["1,000,050", "1,000,000"],
         "broker-3": ["1,000,000", "1,000,050"],
     }
-    shown = p2pledger("fork", "compare", folder / "a" / NODE, folder / "b" / NODE).data
+    shown = p2pledger("network", "fork", "compare", folder / "a" / NODE, folder / "b" / NODE).data
     assert "A goes on" in shown
     assert trades["b"] in shown
     assert "9,994,987.50" in shown
@@ -65,7 +65,9 @@ async def test_the_chosen_chain_goes_on_and_records_the_evidence(
     p2pledger: Command, fork: tuple[Path, dict], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder, _ = fork
-    signers = p2pledger("fork", "compare", folder / "a" / NODE, folder / "b" / NODE, "--json").values["double_signers"]
+    signers = p2pledger("network", "fork", "compare", folder / "a" / NODE, folder / "b" / NODE, "--json").values[
+        "double_signers"
+    ]
     directory = shutil.copytree(folder / "a", tmp_path / "a")
     # CSDC drops its chain and keeps its votes; nothing is final without it. With the other copy's votes it would only
     # observe, because CCDC knows votes that they lack.
@@ -77,14 +79,16 @@ async def test_the_chosen_chain_goes_on_and_records_the_evidence(
     def report() -> None:
         for one in signers:
             statements = "--first", one["first"], "--second", one["second"]
-            done = p2pledger("market", "report", *statements, "--sign", "broker-1", "-d", directory, "--json")
+            done = p2pledger(
+                "network", "validators", "report", *statements, "--sign", "broker-1", "-d", directory, "--json"
+            )
             assert done.code == 0 or "already_reported" in done.data, "a node may have seen it first"
-        lines = p2pledger("fork", "evidence", "-d", directory, "--json").values["lines"]
+        lines = p2pledger("network", "fork", "evidence", "-d", directory, "--json").values["lines"]
         assert sorted((one["name"], one["key"], one["epoch"]) for one in lines) == [
             (one["name"], one["key"], one["epoch"]) for one in signers
         ]
-        assert "CSDC       votes" in p2pledger("fork", "evidence", "-d", directory).data
-        running = p2pledger("fork", "compare", directory / NODE, folder / "b" / NODE, "--json")
+        assert "CSDC       votes" in p2pledger("network", "fork", "evidence", "-d", directory).data
+        running = p2pledger("network", "fork", "compare", directory / NODE, folder / "b" / NODE, "--json")
         assert running.values["double_signers"] == signers, "a running node is compared too"
 
     async with Cluster(directory=directory, processes=False):
@@ -107,7 +111,7 @@ async def test_an_instruction_that_settled_on_one_branch_is_listed(
         with trio.fail_after(30):
             while (await ledger.holdings("broker-8"))[BOND] != 1_000_005:
                 pass
-    trades = p2pledger("fork", "compare", directory / NODE, folder / "b" / NODE, "--json").values["trades"]
+    trades = p2pledger("network", "fork", "compare", directory / NODE, folder / "b" / NODE, "--json").values["trades"]
     found = [(one["reference"], one["outcomes"]) for one in trades if one["what"] == "instruction"]
     assert found == [("T-1", ["settled", "absent"])]
 
@@ -115,17 +119,17 @@ async def test_an_instruction_that_settled_on_one_branch_is_listed(
 def test_a_node_that_is_behind_has_not_forked(p2pledger: Command, fork: tuple[Path, dict], tmp_path: Path) -> None:
     folder, _ = fork
     copy = shutil.copytree(folder / "common/nodes/CSDC", tmp_path / "copy", ignore=shutil.ignore_patterns("node.key"))
-    done = p2pledger("fork", "compare", folder / "a" / NODE, copy)
+    done = p2pledger("network", "fork", "compare", folder / "a" / NODE, copy)
     assert (done.code, done.data[:7]) == (0, "no fork")
-    assert p2pledger("fork", "compare", copy, copy).code == 2
-    assert "nodes/NAME" in p2pledger("fork", "compare", folder / "a", copy).talk
+    assert p2pledger("network", "fork", "compare", copy, copy).code == 2
+    assert "nodes/NAME" in p2pledger("network", "fork", "compare", folder / "a", copy).talk
 
 
 async def test_authorities_are_convicted_by_seals(p2pledger: Command, fork: tuple[Path, dict], tmp_path: Path) -> None:
     await forked(tmp_path, "poa")
-    told = p2pledger("fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values
+    told = p2pledger("network", "fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values
     assert {one["kind"] for one in told["double_signers"]} == {"seals"}
-    foreign = p2pledger("fork", "compare", tmp_path / "a" / NODE, fork[0] / "a" / NODE, "--json")
+    foreign = p2pledger("network", "fork", "compare", tmp_path / "a" / NODE, fork[0] / "a" / NODE, "--json")
     assert foreign.values["code"] == "wrong_store"
 
 
@@ -138,7 +142,7 @@ async def test_under_pos_stake_decides_and_native_money_is_compared(p2pledger: C
         async with Cluster(directory=tmp_path / branch, processes=False) as cluster:
             ledger = await cluster.ledger("CCDC")
             (await ledger.do("pay", source="CCDC", target="broker-1", amount=amount)).check()
-    told = p2pledger("fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values
+    told = p2pledger("network", "fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values
     # The clock decides which stakes win on each branch; engine/network/test_compared_stakes.py checks the amounts.
     first, second = sorted(told["branches"], key=lambda branch: (-branch["stake"], branch["first_block"]))
     assert (first["goes_on"], second["goes_on"]) == (True, False)

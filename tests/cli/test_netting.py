@@ -14,18 +14,17 @@ def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str])
         return done.values if "--json" in line else {"talk": done.talk}
 
     assert "has no netting terms" in p2pledger("netting", "show", "XCLI", *place).talk
-    hours = "--opening-minute 00:00 --cut-off-minute 24:00 --settlement-minute 16:00"
-    run(f"market set-calendar --by CSDC --name XCLI --zone UTC {hours} --late move", 0, "--weekend", "")
-    run("market set-netting --by CSDC --market XCLI --mode cash --times 10:00 --money CNY@ICBC")
-    join = "market join-market --account broker-3 --market XCLI --money CNY@ICBC"
+    hours = "--opening-time 00:00 --cut-off-time 24:00 --settlement-time 16:00"
+    run(f"market calendar set --by CSDC --name XCLI --zone UTC {hours} --late move", 0, "--weekend", "")
+    run("netting set --by CSDC --market XCLI --mode cash --times 10:00 --money CNY@ICBC")
+    join = "netting join --by broker-3 --market XCLI --money CNY@ICBC"
     assert "12.50 CNY@ICBC of cover is missing" in str(run(f"{join} --cap 12.50", 1))
-    assert "could mean 5,000.00 or 50.00 CNY@ICBC" in str(run(f"{join} --cap 5000", 2))
-    present = str(run("netting join --account broker-3 --market XCLI --money CNY@ICBC --cap 5000", 1))
+    present = str(run("netting join --by broker-3 --market XCLI --money CNY@ICBC --cap 5000", 1))
     assert "5,000.00 CNY@ICBC of cover is missing" in present
     run(join)
     run("netting show XCLI")
-    run("market close-cycle --market XCLI --cycle 1")
-    assert "cycle 1 of XCLI" in str(run("market close-cycle --market XCLI --cycle 1", 1))
+    run("netting close-cycle --market XCLI --cycle 1")
+    assert "cycle 1 of XCLI" in str(run("netting close-cycle --market XCLI --cycle 1", 1))
     assert "is closed" in str(run("netting nets XCLI --cycle 1 --party broker-3"))
     assert [row["phase"] for row in rows_of(p2pledger, "netting", "show", "XCLI", "--cycles", *place)] == [
         "open",

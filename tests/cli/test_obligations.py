@@ -88,16 +88,16 @@ async def test_unfunded_coupons_are_owed_until_their_parties_end_them(p2pledger:
             ("broker-1", "-700000.00"),
         ]
         query = "select debtor, creditor, amount_text from obligations where amount = 900000"
-        row = json.loads(await run("sql", query, "--format", "jsonl"))
+        row = json.loads(await run("report", "sql", query, "--format", "jsonl"))
         assert row == {"debtor": "broker-6", "creditor": "broker-1", "amount_text": "900000.00"}
 
-        await run_alone("broker-6", f"market set-off-obligations --by broker-6 --obligation {claim} --against {debt}")
+        await run_alone("broker-6", f"market obligation set-off --by broker-6 --obligation {claim} --against {debt}")
         await do("issue", asset=CASH, target="broker-6", amount=100_000)
         await owed("600000.00")
         await do("issue", asset=CASH, target="broker-6", amount=50_000)
         terms = f"--obligation {claim} --asset {CASH} --amount"
-        await run_alone("broker-6", f"market pay-obligation --source broker-6 {terms} 50000")
-        await run_alone("broker-1", f"market write-off-obligation --creditor broker-1 {terms} 550000")
+        await run_alone("broker-6", f"market obligation pay --source broker-6 {terms} 50000")
+        await run_alone("broker-1", f"market obligation write-off --creditor broker-1 {terms} 550000")
         await owed()
 
 

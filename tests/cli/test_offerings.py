@@ -37,7 +37,7 @@ def test_an_issuer_raises_money_from_investors_with_their_own_keys(p2pledger: Co
 
         hashes = [p2pledger("company", "offering", "secret", tmp_path / each).data.strip() for each in ("one", "two")]
         assert p2pledger("company", "offering", "secret", tmp_path / "one").code == 2, "a secret is never replaced"
-        terms = f"--by broker-8 --security {SHARE} --money {CASH} --price 10 --closes-ms 1d --registration S-1"
+        terms = f"--by broker-8 --security {SHARE} --money {CASH} --price 10 --closes 1d --registration S-1"
         drawn = f"--method lottery --witness CSDC --issuer-hash {hashes[0]} --witness-hash {hashes[1]}"
         draft = tmp_path / "lottery.json"
         run("broker-8", f"company offering open {terms} --quantity 5 --lot 2.5 {drawn} --draft {draft}")
@@ -48,7 +48,7 @@ def test_an_issuer_raises_money_from_investors_with_their_own_keys(p2pledger: Co
         by_rate = "--method yield_auction --term 10 --max-rate 5% --quantity 100 --json"
         auction = json.loads(run("broker-8", f"company offering open {terms} {by_rate}"))["object"]
         staged = "--upfront-percent 20 --milestones prototype,30,30d;launch,50,60d --lead broker-2 --lead-quantity 40"
-        opening = f"company campaign open {terms} --quantity 100 --target 500 --withdraw-until-ms 1h {staged} --json"
+        opening = f"company campaign open {terms} --quantity 100 --target 500 --withdraw-until 1h {staged} --json"
         campaign = json.loads(run("broker-8", opening))["object"][:8]
 
         for number in (1, 2, 3):

@@ -47,13 +47,13 @@ def test_a_bad_setting_is_refused_by_name(
         ("demo --scenario joint_bond_ledger --set batch_delay_ms=5", "a scenario defines its own run"),
         ("cluster up --no-explorer --set block_work=500000", "only a vote can set block_work"),
         ("demo --set elastic=1", "proposal make --set elastic=VALUE"),
-        ("sim predict --set block_work=500000", "only a vote can set block_work"),
-        ("tune --rate 50 --objective 200 -n 41", "less than or equal to 40"),
+        ("bench sim predict --set block_work=500000", "only a vote can set block_work"),
+        ("bench tune --rate 50 --objective 200 -n 41", "less than or equal to 40"),
         ("demo --rate 1e6 --seconds 1e6", "does not fit into this machine's memory"),
         ("bench finality --rates 1000000000000", "does not fit into this machine's memory"),
         ("bench finality --arrivals burst:1,1000000000000", "does not fit into this machine's memory"),
         ("bench core --accounts 1000000000 --scale 10000", "does not fit into this machine's memory"),
-        ("sim campaign --seeds 0..100000000000000000000", "has too many seeds"),
+        ("bench sim campaign --seeds 0..100000000000000000000", "has too many seeds"),
         ("cluster fault skew CCDC nan", "skew ms must be a number"),
     ],
 )
@@ -89,7 +89,9 @@ def test_a_draft_states_its_retention_and_warns_of_none(p2pledger: Command, tmp_
         == 0
     )
     for name, days in (("off.toml", 0), ("on.toml", 2)):
-        done = p2pledger("genesis", "draft", name, "alpha/card.toml", "--name", "a", "--set", f"retention_days={days}")
+        done = p2pledger(
+            "network", "genesis", "draft", name, "alpha/card.toml", "--name", "a", "--set", f"retention_days={days}"
+        )
         assert ("the state keeps every finished record" in done.talk) is not bool(days)
         assert f"retention_days = {days}" in Path(name).read_text(encoding="utf-8")
         assert FoundingFile.load(Path(name)).genesis.parameters.retention_days == days

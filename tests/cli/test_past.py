@@ -138,22 +138,22 @@ def deal(ledger: Ledger) -> str:
 
 CLEARING = (
     (
-        "set-calendar --by CSDC --name XNET --zone UTC --weekend sun --opening-minute 00:00 --cut-off-minute 24:00 "
-        "--settlement-minute 16:00 --late move"
+        "market calendar set --by CSDC --name XNET --zone UTC --weekend sun --opening-time 00:00 --cut-off-time 24:00 "
+        "--settlement-time 16:00 --late move"
     ),
-    f"set-netting --by CSDC --market XNET --mode both --money {CASH}",
-    f"set-fail-rules --by CSDC --calendar XNET --money {CASH} --publishers CSDC",
-    f"post-cover --account broker-3 --market XNET --asset {CASH} --amount 5000",
-    f"join-market --account broker-3 --market XNET --money {CASH} --cap 5000.00",
-    "declare-default --account broker-3 --market XNET",
-    f"set-limit --grantor ICBC --account broker-1 --kind credit --asset {CASH} --limit 50000",
-    f"publish-value --by CSDC --name {BOND} --day 2026-01-05 --value 100.75",
+    f"netting set --by CSDC --market XNET --mode both --money {CASH}",
+    f"market penalties set-rules --by CSDC --calendar XNET --money {CASH} --publishers CSDC",
+    f"netting post-cover --by broker-3 --market XNET --asset {CASH} --amount 5000",
+    f"netting join --by broker-3 --market XNET --money {CASH} --cap 5000.00",
+    "netting declare-default --account broker-3 --market XNET",
+    f"market credit set-limit --grantor ICBC --account broker-1 --kind credit --asset {CASH} --limit 50000",
+    f"market publish-value --by CSDC --name {BOND} --date 2026-01-05 --value 100.75",
     (
-        f"agree-repo-terms --by broker-3 --other broker-4 --money {CASH} --eligible {BOND},2% --publishers CSDC "
+        f"repo agree-terms --by broker-3 --other broker-4 --money {CASH} --eligible {BOND},2% --publishers CSDC "
         "--greatest-age 10000"
     ),
     (
-        f"open-repo --seller broker-3 --buyer broker-4 --kind pledged_repo --asset {BOND} --units 10 --money {CASH} "
+        f"repo open --seller broker-3 --buyer broker-4 --kind pledged_repo --asset {BOND} --units 10 --money {CASH} "
         f"--rate 1.8% --salt {bytes(16).hex()}"
     ),
 )
@@ -167,7 +167,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     assert of_nodes == set(ASKED), "say here how a new command is asked"
     ledger, place = cluster.ledger("broker-1"), ("--directory", cluster.directory)
     for line in CLEARING:
-        done = p2pledger("market", *line.split(), *place)
+        done = p2pledger(*line.split(), *place)
         assert done.code == 0, done.talk
     entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
     ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
@@ -277,12 +277,12 @@ def test_a_day_ends_by_the_calendar_of_the_register(p2pledger: Command) -> None:
             cluster.advance(timedelta(days=1))
         days = [str(datetime.fromtimestamp(day * 86_400, UTC).date()) for day in ends]
         assert [ledger.holdings("broker-2", at=day)[BOND] for day in days] == [1_000_001, 1_000_003, 1_000_007]
-        done = p2pledger("holders", BOND, "--at", days[0], "--directory", cluster.directory)
+        done = p2pledger("asset", "holders", BOND, "--at", days[0], "--directory", cluster.directory)
         assert "1,000,001" in done.data
         assert f"the day ended at {days[0]} 15:59:59 UTC, by calendar SHANGHAI" in done.talk
         ledger.market.set_calendar(
             by="CCDC", name="LONDON", utc_offset="+00:00", weekend="", holidays="", opening_minute="09:00",
             cut_off_minute="17:00", settlement_minute="14:00", late="refuse",
         ).check()  # fmt: skip
-        for command in ("holders", "actions"):
-            assert "by calendar SHANGHAI" in p2pledger(command, BOND, "--at", days[0], "-d", cluster.directory).talk
+        for command in (("asset", "holders"), ("asset", "action", "list")):
+            assert "by calendar SHANGHAI" in p2pledger(*command, BOND, "--at", days[0], "-d", cluster.directory).talk

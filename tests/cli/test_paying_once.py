@@ -24,7 +24,7 @@ from p2pledger import Client, InvalidInput, Ledger, P2PLedgerError, sync
 from p2pledger.cli.app import app
 from p2pledger.cli.output import command
 from p2pledger.cli.trading.market import send_operation
-from p2pledger.cli.trading.spellings import OperationCommand
+from p2pledger.cli.trading.operation_parsing import OperationCommand
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.remote import table_rows
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER

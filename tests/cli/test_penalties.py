@@ -61,29 +61,29 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
             )
 
         for line in (
-            f"define --asset {SHARE} --kind security --decimals 0 --issuer broker-6 --name Share",
-            f"issue --asset {SHARE} --target broker-1 --amount 230",
+            f"asset define --asset {SHARE} --kind security --decimals 0 --issuer broker-6 --name Share",
+            f"asset issue --asset {SHARE} --target broker-1 --amount 230",
             (
-                "set-calendar --by CSDC --name X --utc-offset +00:00 --opening-minute 08:00 --settlement-minute 14:00 "
-                "--cut-off-minute 16:00 --late refuse"
+                "market calendar set --by CSDC --name X --utc-offset +00:00 --opening-time 08:00 "
+                "--settlement-time 14:00 --cut-off-time 16:00 --late refuse"
             ),
             (
-                f"set-fail-rules --by CSDC --calendar X --money {CASH} --publishers CSDC --greatest-age 5 "
+                f"market penalties set-rules --by CSDC --calendar X --money {CASH} --publishers CSDC --greatest-age 5 "
                 f"--securities {SHARE},liquid_shares"
             ),
-            f"publish-value --by CSDC --name {SHARE} --day {day_text(day)} --value 50",
-            f"authorise-penalties --account broker-1 --calendar X --money {CASH} --daily-limit 1,000",
-            "allow-partial --account broker-1 --on on",
-            f"allow-partial --account broker-3 --on on --asset {SHARE} --least 100",
+            f"market publish-value --by CSDC --name {SHARE} --date {day_text(day)} --value 50",
+            f"market penalties authorise --by broker-1 --calendar X --money {CASH} --daily-limit 1,000",
+            "instruction allow-partial --by broker-1",
+            f"instruction allow-partial --by broker-3 --asset {SHARE} --least 100",
         ):
-            done = await command(f"market {line} --node {cluster.nodes[0]}")
+            done = await command(f"{line} --node {cluster.nodes[0]}")
             assert done.code == 0, done.talk
         locked = [await sell("L-1", "broker-2", 10), await sell("L-2", "broker-2", 20)]
         await sell("S-1", "broker-3", 10_200)
         for trade in locked:
             (await ledger.do("lock_instruction", instruction=trade.hex(), by="broker-1")).check()
         set_clocks(at(day, 13, 55))
-        small = await command(f"market settle-part --instruction S-1 --by broker-1 --asset {SHARE} --quantity 99")
+        small = await command(f"instruction settle-part --instruction S-1 --by broker-1 --asset {SHARE} --quantity 99")
         assert (small.code, "below the least quantity of 100" in small.talk) == (1, True)
 
         for name in cluster.nodes[2:]:
@@ -103,12 +103,12 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
         await wait_for_penalty("pending")
         set_clocks(at(day + 1, 16, 30))  # With a quorum, a jump is no outage.
         await wait_for_penalty("paid")
-        listed = await command("penalties list broker-1")
+        listed = await command("market penalties list broker-1")
         [row] = [line.split() for line in listed.data.splitlines() if "broker-1" in line]
         assert row[:4] == [day_text(day + 1), "S-1", "broker-1", "broker-3"]
         assert row[4:] == ["10,000", "Share", f"({SHARE})", "500,000.00", "0.01%", "50.00", CASH, "paid"]
         assert "paid 50.00, owes 0.00" in listed.talk
-        assert (await command("penalties list broker-2 --json")).values["lines"] == []
-        assert f"by the cut-off of {day_text(day + 5)}, buy them" in (await command("tasks broker-3")).data
-        assert SHARE in (await command("penalties rules X")).data
-        assert "has no rules for settlement fails" in (await command("penalties rules Y")).talk
+        assert (await command("market penalties list broker-2 --json")).values["lines"] == []
+        assert f"by the cut-off of {day_text(day + 5)}, buy them" in (await command("party tasks broker-3")).data
+        assert SHARE in (await command("market penalties rules X")).data
+        assert "has no rules for settlement fails" in (await command("market penalties rules Y")).talk

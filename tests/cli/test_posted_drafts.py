@@ -130,7 +130,7 @@ def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> 
     }.items():
         assert words in p2pledger(*post, "--deadline", deadline).talk
     first = p2pledger(*post, "--json").values["id"]
-    assert first in p2pledger("tasks", "broker-6", *place).data
+    assert first in p2pledger("party", "tasks", "broker-6", *place).data
     assert first in p2pledger("draft", "list", "broker-6", *place).data
     assert "99.50" in p2pledger("draft", "show", first, *place).data
     assert "does not need a signature from broker-7" in p2pledger("draft", "sign", first, "broker-7", *place).talk
@@ -154,7 +154,7 @@ def test_an_investor_without_a_session_signs_its_registration(
 ) -> None:
     place, key, file = ("-d", cluster.directory), tmp_path / "erin.json", tmp_path / "erin.draft"
     policy = "1 of " + p2pledger("keys", "new", key, "--json").values["checked_public_key"]
-    erin = p2pledger("market", "open", "--opener", "CSDC", "--policy", policy, *place, "--json").values["object"]
+    erin = p2pledger("account", "open", "--opener", "CSDC", "--policy", policy, *place, "--json").values["object"]
     ledger = cluster.ledger()
     entry = ledger.draft("register_party", sponsor="CSDC", party=erin, name="Erin", country="CN", roles="investor")
     p2pledger("draft", "sign", ledger.post(entry, by="CSDC").id.hex(), erin, "--draft", file, *place)

@@ -93,41 +93,47 @@ def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
         (tmp_path / "p.toml").write_text(text, encoding="utf-8")
         return tmp_path / "p.toml"
 
-    refused = run("proposal", "make", "--set", "block_bytes=100", "--by", "CCDC", code=1).talk
+    refused = run("network", "proposal", "make", "--set", "block_bytes=100", "--by", "CCDC", code=1).talk
     assert "below one batch" in refused
     assert "'p2pledger docs operations propose' lists the preconditions and refusals" in refused
     upgrade = f'title = "x"\nchange = [{{ do = "activate_rules", version = {NEWEST_RULES + 1} }}]'
-    assert "--unknown-rules" in run("proposal", "make", file(upgrade), "--by", "CCDC", code=2).talk
+    assert "--unknown-rules" in run("network", "proposal", "make", file(upgrade), "--by", "CCDC", code=2).talk
     ranked = 'title = "\\u202eRank"\nchange = [{ do = "set_voting_rule", question = "parameters", method = "ranked" }]'
-    assert run("proposal", "make", file(ranked), "--by", "CCDC", "--json").values["number"] == 1
-    assert "proposal 1 of CCDC" in run("tasks", "CSDC").data
-    run("proposal", "vote", 1, "yes", "--by", "CCDC")
-    assert "voted_twice" in run("proposal", "vote", 1, "no", "--by", "CCDC", code=1).data
-    run("proposal", "show", 1, "--wait", "--timeout", 0.1, code=5)
-    run("proposal", "vote", 1, "yes", "--by", "CSDC")
-    assert "\u202e" not in run("proposal", "show", 1, "--wait").data + run("proposal", "list").data
+    assert run("network", "proposal", "make", file(ranked), "--by", "CCDC", "--json").values["number"] == 1
+    assert "proposal 1 of CCDC" in run("party", "tasks", "CSDC").data
+    run("network", "proposal", "vote", 1, "yes", "--by", "CCDC")
+    assert "voted_twice" in run("network", "proposal", "vote", 1, "no", "--by", "CCDC", code=1).data
+    run("network", "proposal", "show", 1, "--wait", "--timeout", 0.1, code=5)
+    run("network", "proposal", "vote", 1, "yes", "--by", "CSDC")
+    assert (
+        "\u202e" not in run("network", "proposal", "show", 1, "--wait").data + run("network", "proposal", "list").data
+    )
 
-    run("proposal", "make", file(CHOICE), "--by", "CSDC")
-    assert "waits for further votes" in run("proposal", "vote", 2, "more,no,less", "--by", "CCDC").data
-    run("proposal", "vote", 2, "more", "--by", "CSDC")
-    assert "winner: more" in run("proposal", "show", 2, "--wait").data
-    shown = run("proposal", "show", 2, "--json").values["proposal"]
+    run("network", "proposal", "make", file(CHOICE), "--by", "CSDC")
+    assert "waits for further votes" in run("network", "proposal", "vote", 2, "more,no,less", "--by", "CCDC").data
+    run("network", "proposal", "vote", 2, "more", "--by", "CSDC")
+    assert "winner: more" in run("network", "proposal", "show", 2, "--wait").data
+    shown = run("network", "proposal", "show", 2, "--json").values["proposal"]
     assert run("network", "proposal", "show", shown["id"][:12], "--json").values["proposal"] == shown
     height = shown["enacted_height"]
-    assert run("rulebook", "--since", height - 1, "--json").values["changes"] == [
+    assert run("network", "rulebook", "--since", height - 1, "--json").values["changes"] == [
         {"section": "parameters", "name": "due_per_block", "before": {"value": 1_024}, "after": {"value": 2_048}}
     ]
-    lines = run("rulebook", "--since", 0).data.splitlines()
+    lines = run("network", "rulebook", "--since", 0).data.splitlines()
     assert max(map(len, lines)) <= 120
     assert any(line.split() == ["parameters", "due_per_block", "1024", "2048"] for line in lines)
-    assert run("rulebook", "--at", 1, "--json").values["rules"]["voting"]["parameters"]["method"] == "threshold"
+    assert (
+        run("network", "rulebook", "--at", 1, "--json").values["rules"]["voting"]["parameters"]["method"] == "threshold"
+    )
 
-    drafted = run("proposal", "make", file(ADMISSION), "--by", "CCDC", "--draft", tmp_path / "p.draft")
+    drafted = run("network", "proposal", "make", file(ADMISSION), "--by", "CCDC", "--draft", tmp_path / "p.draft")
     assert "seat_validator  name=BANK-H" in drafted.data
-    run("proposal", "make", file(ADMISSION), "--by", "CCDC")
-    run("proposal", "withdraw", 3, "--by", "CCDC")
-    assert "withdrawn" in run("proposal", "show", 3, "--wait", code=1).data
-    assert "beyond_powers" in run("proposal", "decree", "--set", "due_per_block=9", "--by", "CCDC", code=1).data
+    run("network", "proposal", "make", file(ADMISSION), "--by", "CCDC")
+    run("network", "proposal", "withdraw", 3, "--by", "CCDC")
+    assert "withdrawn" in run("network", "proposal", "show", 3, "--wait", code=1).data
+    assert (
+        "beyond_powers" in run("network", "proposal", "decree", "--set", "due_per_block=9", "--by", "CCDC", code=1).data
+    )
 
 
 def test_the_manual_s_succession_is_a_proposal(tmp_path: Path) -> None:

@@ -28,9 +28,9 @@ def cluster() -> Iterator[sync.Cluster]:
 def test_guardians_replace_a_stolen_key(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:
     place, new, file = ("-d", cluster.directory), tmp_path / "broker-1.json", tmp_path / "recovery.draft"
     guardians = ("--guardian", "CCDC", "--guardian", "CSDC", "--guardian", "ICBC")
-    assert "2 of " in p2pledger("recovery", "set", "broker-1", *guardians, "--may-suspend", *place).data
+    assert "2 of " in p2pledger("account", "recovery", "set", "broker-1", *guardians, "--may-suspend", *place).data
     public = p2pledger("keys", "new", new, "--json").values["checked_public_key"]
-    start = ("recovery", "start", "broker-1", *place, "--by", "CCDC", "--new-key")
+    start = ("account", "recovery", "start", "broker-1", *place, "--by", "CCDC", "--new-key")
     assert "is not a public key" in p2pledger(*start, public[1:]).talk
     assert "it takes 2 guardians" in p2pledger(*start, public).talk
     p2pledger(*start, public, "--by", "CSDC", "--suspend", "--draft", file)
@@ -40,8 +40,8 @@ def test_guardians_replace_a_stolen_key(cluster: sync.Cluster, p2pledger: Comman
         cluster.ledger().holdings("CSDC", at=height)  # Waits for the index.
         with pytest.raises(RequestFailed, match="no member"):
             thief.portal.call(past.holdings, genesis_account_id("broker-1"))
-    assert "(suspended)" in p2pledger("recovery", "show", "broker-1", *place).data
-    assert "will replace the keys of broker-1" in p2pledger("tasks", "ICBC", *place).data
+    assert "(suspended)" in p2pledger("account", "recovery", "show", "broker-1", *place).data
+    assert "will replace the keys of broker-1" in p2pledger("party", "tasks", "ICBC", *place).data
     cluster.advance(timedelta(hours=49))
     while cluster.ledger().recovery("broker-1").is_suspended:
         pass
@@ -55,11 +55,11 @@ def test_guardians_replace_a_stolen_key(cluster: sync.Cluster, p2pledger: Comman
 def test_regulators_order_and_cancel(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:
     both, new = ("broker-2", "--by", "CSRC", "--by", "court", "-d", cluster.directory), tmp_path / "new.json"
     p2pledger("keys", "new", new)
-    order = ("recovery", "order", *both, "--new-key", new, "--document", __file__)
+    order = ("account", "recovery", "order", *both, "--new-key", new, "--document", __file__)
     assert "72" in p2pledger(*order, "--lock-hours", 1).talk
     assert "pending, ordered by CSRC, court" in p2pledger(*order).data
-    assert "cancelled" in p2pledger("recovery", "cancel", *both).data
-    assert "no pending recovery" in p2pledger("recovery", "cancel", *both).talk
+    assert "cancelled" in p2pledger("account", "recovery", "cancel", *both).data
+    assert "no pending recovery" in p2pledger("account", "recovery", "cancel", *both).talk
 
 
 def past_views(ledger: sync.Ledger, reader: str, height: int) -> list[str]:

@@ -23,13 +23,13 @@ def manifest(folder: Path, **regions: list[str]) -> Path:
 def test_a_plan_is_judged(p2pledger: Command, tmp_path: Path, counts: tuple[int, ...], critical: list[str]) -> None:
     sized = zip(("london", "paris", "tokyo", "zurich"), counts, strict=False)
     path = manifest(tmp_path, **{name: [f"{name}-{i}" for i in range(count)] for name, count in sized})
-    assert p2pledger("doctor", "--network", path, "--json").values["checks"][-1]["critical"] == critical
-    assert ("WARNING  the loss of london" in p2pledger("doctor", "--network", path).data) == bool(critical)
+    assert p2pledger("node", "doctor", "--network", path, "--json").values["checks"][-1]["critical"] == critical
+    assert ("WARNING  the loss of london" in p2pledger("node", "doctor", "--network", path).data) == bool(critical)
 
 
 def test_a_missing_or_empty_manifest_is_no_good_news(p2pledger: Command, tmp_path: Path) -> None:
-    assert p2pledger("doctor", "--network", tmp_path / "none.toml").code == 3
-    assert "WARNING" in p2pledger("doctor", "--network", manifest(tmp_path, paris=[])).data
+    assert p2pledger("node", "doctor", "--network", tmp_path / "none.toml").code == 3
+    assert "WARNING" in p2pledger("node", "doctor", "--network", manifest(tmp_path, paris=[])).data
 
 
 async def test_a_cluster_is_judged_by_the_weights_in_force(p2pledger: Command, tmp_path: Path) -> None:
@@ -37,12 +37,12 @@ async def test_a_cluster_is_judged_by_the_weights_in_force(p2pledger: Command, t
     here = {"P2PLEDGER_DIRECTORY": str(directory)}
 
     def judged(*options: object) -> dict:
-        return p2pledger("doctor", "--json", *options, **here).values["checks"][-1]
+        return p2pledger("node", "doctor", "--json", *options, **here).values["checks"][-1]
 
     def weigh_anew() -> None:
         assert judged()["critical"] == ["london", "paris"]
         for verb, *words in ("propose", "--weight", "CCDC=3"), ("approve", "CCDC"), ("approve", "CSDC"), ("submit",):
-            done = p2pledger("validators", verb, change, *words, **here)
+            done = p2pledger("network", "validators", verb, change, *words, **here)
             assert done.code == 0, done.talk
         assert any(judged()["critical"] == ["london"] for _ in range(1_000))
 

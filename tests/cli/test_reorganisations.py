@@ -37,7 +37,7 @@ def test_a_merger_is_announced_by_a_draft_and_holders_elect_with_their_own_keys(
 
         today, file = datetime.now(UTC).date(), tmp_path / "merger.draft"
         announce = (
-            f"asset action reorganise --by broker-7 --kind merger --asset {OLD} --record-day {today + timedelta(2)} "
+            f"asset action reorganise --by broker-7 --kind merger --asset {OLD} --record-date {today + timedelta(2)} "
             f"--outturns {NEW},3,7,14,1;{CASH},6.25,1,,2 --money {CASH}"
         )
         assert "--draft" in run("broker-7", announce, 2)
@@ -85,6 +85,6 @@ def test_a_bonus_issue_is_announced_with_its_ex_date(p2pledger: Command, tmp_pat
         market, day = cluster.ledger("CSDC").market, datetime.now(UTC).date() + timedelta(3)
         market.define(asset=OLD, kind="security", decimals=0, issuer="broker-8", name="Share").check()
         line = f"asset action reorganise --by broker-8 --kind stock_dividend --asset {OLD} --outturns {OLD},1,10,0"
-        announced = p2pledger(*f"{line} --record-day {day} --ex-day {day}".split(), "--directory", tmp_path)
+        announced = p2pledger(*f"{line} --record-date {day} --ex-date {day}".split(), "--directory", tmp_path)
         assert announced.code == 0, announced
         assert f"ex-date {day}" in p2pledger("asset", "action", "list", OLD, "--json", "--directory", tmp_path).data

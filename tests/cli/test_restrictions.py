@@ -41,7 +41,7 @@ def test_a_sale_and_a_takeover_with_each_partys_own_key(p2pledger, tmp_path):
         )
         assert "by 60% of the outstanding shares" in run("broker-2", f"company restrictions show {SHARE}")
         assert "offer a sale" in run("broker-1", f"tx transfer broker-1 broker-4 {SHARE} 5", 1)
-        terms = f"--asset {SHARE} --price 12.5 --expires-ms 10d --json"
+        terms = f"--asset {SHARE} --price 12.5 --expires 10d --json"
         made = run("broker-1", f"company sale offer --by broker-1 --buyer broker-4 --quantity 90 {terms}")
         sale = json.loads(made)["object"][:8]
         assert json.loads(made)["waits_for"] == ["the buyer to accept the sale"]

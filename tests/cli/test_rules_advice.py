@@ -20,8 +20,10 @@ async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     async with Cluster(1, directory=tmp_path / "net", rules=version, opening=False, processes=False):
         check = await trio.to_thread.run_sync(rules_check, tmp_path / "net")
         retention = await trio.to_thread.run_sync(retention_check, tmp_path / "net")
-        parked = await trio.to_thread.run_sync(p2pledger, "parked", "broker-1", "-d", tmp_path / "net", "--json")
-    assert (check["ok"], check["warning"], check["found"]) == (True, version < NEWEST_RULES, f"version {version}")
+        parked = await trio.to_thread.run_sync(
+            p2pledger, "party", "parked", "broker-1", "-d", tmp_path / "net", "--json"
+        )
+    assert (check["ok"], check["warning"], check["found"]) == (True, version < NEWEST_RULES, f"node version {version}")
     assert check["missing"] == [gate.description for gate in Gate if gate.since > version]
     own = RISKS_OF_ONE_VERSION.get(version, ())
     of_drafts = UNSTAMPED_DRAFT_RISKS if version < 10 else ()
@@ -33,7 +35,7 @@ async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     assert (retention["ok"], retention["warning"], retention["found"]) == (True, True, "off")
     assert parked.values["lines"] == []
     if version == 4:
-        told = await trio.to_thread.run_sync(p2pledger, "doctor", "-d", tmp_path / "net")
+        told = await trio.to_thread.run_sync(p2pledger, "node", "doctor", "-d", tmp_path / "net")
         assert "no node answers" in told.data
         assert Gate.FAULTS_ARE_CONTAINED.description in told.talk
         assert "activate_rules" in told.talk

@@ -51,7 +51,7 @@ def open_market(market):
         market.init(name, "--kind", "client")
         market.at(name, "node", "join", market.network)
     market.healthy("CSD")
-    hours = "--zone UTC --opening-minute 00:00 --settlement-minute 16:00 --cut-off-minute 24:00 --late move"
+    hours = "--zone UTC --opening-time 00:00 --settlement-time 16:00 --cut-off-time 24:00 --late move"
     market.at("CSD", *f"market calendar set --by CSD --name CSD --real-time on {hours}".split())
     holdings = [f"{firm},{asset},{2 * units}" for firm in HOMES for asset, units in OPENING.items()]
     write("parties.csv", "name,roles,country", "Carla,investor,DE", "Dora,investor,DE")

@@ -1,11 +1,11 @@
-"""Generated options have plain spellings. The released ones send the same fields, and both together are refused."""
+"""Generated options have plain spellings. A field's own name gets an error that names its option."""
 
 import re
 
 import pytest
 
 from p2pledger.cli.trading import market
-from p2pledger.cli.trading.spellings import ACTORS, option_name, option_names
+from p2pledger.primitives.notation.options import ACTORS, option_name, option_of
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from tests.documented_commands import DOCUMENTS
 
@@ -25,49 +25,44 @@ def sent(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("command", "plain", "released", "expected"),
+    ("command", "options", "expected"),
     [
-        (HOLD, "--by A", "--party A --on on", {"party": "A", "on": "on"}),
-        (HOLD, "--off --by=A", "--on=off --party A", {"party": "A", "on": "off"}),
-        ("party accredit --by A --issuer B", "--until 365d", "--until-ms 365d", {"until_ms": "365d"}),
+        (HOLD, "--by A", {"party": "A", "on": "on"}),
+        (HOLD, "--off --by=A", {"party": "A", "on": "off"}),
+        ("party accredit --by A --issuer B", "--until 365d", {"until_ms": "365d"}),
         (
             CALENDAR,
             f"--real-time {HOURS}",
-            "--real-time on --opening-minute 08:00 --settlement-minute 14:00 --cut-off-minute 18:00",
             {"real_time": "on", "opening_minute": "08:00", "settlement_minute": "14:00", "cut_off_minute": "18:00"},
         ),
         (
             "instruction enter --by A",
             "--trade-date 2026-01-05 --settlement-date 2026-01-07 --otc",
-            "--trade-day 2026-01-05 --settle-day 2026-01-07 --otc on",
             {"trade_day": "2026-01-05", "settle_day": "2026-01-07", "otc": "on"},
         ),
-        (AFFIRM, "--by A --otc -d here", "--account A --otc on", {"account": "A", "otc": "on"}),
-        ("instruction set-priority --instruction T", "--by A --high off", "--account A --high off", {"high": "off"}),
+        (AFFIRM, "--by A --otc -d here", {"account": "A", "otc": "on"}),
+        ("instruction set-priority --instruction T", "--by A --high off", {"high": "off"}),
     ],
 )
-def test_both_spellings_send_the_same_fields(p2pledger, sent, command, plain, released, expected):
-    for options in (plain, released):
-        done = p2pledger(*command.split(), *options.split())
-        assert done.code == 0, done.talk
-    assert sent[0] == sent[1]
+def test_options_send_their_fields(p2pledger, sent, command, options, expected):
+    done = p2pledger(*command.split(), *options.split())
+    assert done.code == 0, done.talk
     assert sent[0].items() >= expected.items()
 
 
 @pytest.mark.parametrize(
-    ("line", "names"),
+    ("line", "message"),
     [
-        (f"{HOLD} --by A --party B", "--by and --party"),
-        (f"{HOLD} --party=A --by A", "--party and --by"),
-        (f"{HOLD} --by A --on on --off", "--on and --off"),
-        (f"{ENTER} --settle-day 2026-01-08", "--settlement-date and --settle-day"),
-        ("market set-hold --instruction T-1 --by A --off --on off", "--off and --on"),
+        (f"{HOLD} --party B", "--party. Use --by."),
+        (f"{HOLD} --party=A --by A", "--party. Use --by."),
+        (f"{HOLD} --by A --on off", "--on. Leave it out, or reverse the command with --off."),
+        (f"{ENTER} --settle-day 2026-01-08", "--settle-day. Use --settlement-date."),
     ],
 )
-def test_two_spellings_of_one_option_are_refused(p2pledger, sent, line, names):
+def test_the_name_of_a_field_leads_to_its_option(p2pledger, sent, line, message):
     done = p2pledger(*line.split(), "--json")
     assert (done.code, sent) == (2, [])
-    assert f"{names} set the same thing" in done.talk
+    assert f"No such option: {message}" in done.talk
 
 
 def test_a_value_that_looks_like_an_option_stays_a_value(p2pledger, sent):
@@ -89,7 +84,7 @@ def test_every_instruction_command_takes_its_actor_as_by():
     assert ACTORS.keys() <= OPERATIONS_BY_NAME.keys()
     for name, kind in OPERATIONS_BY_NAME.items():
         if name in ACTORS or kind.command.path.startswith("instruction "):
-            assert [option_names(name, field)[0] for field in kind.form].count("--by") == 1, name
+            assert [option_of(name, field) for field in kind.form].count("--by") == 1, name
 
 
 @pytest.mark.slow
@@ -101,8 +96,8 @@ def test_no_spelling_hides_another_option():
 
 def test_the_manual_uses_the_plain_spellings():
     fields = [(name, field) for name, kind in OPERATIONS_BY_NAME.items() for field in kind.form]
-    former = {option_name(field.name) for name, field in fields if option_names(name, field)[1:]}
-    former -= {"--account", "--party", "--day"}  # Other commands have these as their only spelling.
+    former = {option_name(field.name) for name, field in fields if option_of(name, field) != option_name(field.name)}
+    former -= {"--account", "--party", "--day", "--on"}  # Other commands have these as their only spelling.
     pattern = re.compile(rf"(?:{'|'.join(former)}|--on (?:on|off|yes|no))(?![\w-])")
-    pages = [path for path in DOCUMENTS if path.name != "CHANGELOG.md"]
+    pages = [path for path in DOCUMENTS if path.name not in ("CHANGELOG.md", "upgrading.md")]
     assert [(path.name, found) for path in pages for found in pattern.findall(path.read_text("utf-8"))] == []

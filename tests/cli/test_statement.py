@@ -181,7 +181,7 @@ def test_accounts_that_joined_later_and_readers_of_one_asset(p2pledger: Command)
             account=account, owner="broker-1", custodian="CSDC", tier="broker", kind="segregated"
         ).check()
         ledger.transfer(account, "x;=1+1", CASH, "1.00").check()
-        assert p2pledger("readers", "close", *place).code == 0
+        assert p2pledger("network", "readers", "close", *place).code == 0
         for options in (("--from", tomorrow), ("--from", TODAY, "--as", "ICBC", "--asset", CASH)):
             done = p2pledger("statement", "broker-1", *options, "--json", *place)
             assert done.code == 0, done.talk

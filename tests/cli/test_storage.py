@@ -52,8 +52,8 @@ def pruned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Market]:
         "report fails --from",
         "report venues --from",
         "audit trail broker-1 --proof TMP/trail --from",
-        "export movements --format csv --out TMP/tables --from",
-        "follow broker-1 --until now --after",
+        "report export movements --format csv --out TMP/tables --from",
+        "account follow broker-1 --until now --after",
     ],
 )
 def test_a_command_is_told_the_first_height_and_answered_there(
@@ -85,30 +85,32 @@ def test_the_light_client_needs_a_genesis_a_key_and_an_address(
     cluster, state = pruned.cluster, ("--state", tmp_path / "light.state")
     files = "--genesis", cluster.directory / "genesis.bin", "--key", key_file(cluster, "broker-1"), *state
     far = *files, "--node", f"127.0.0.1:{cluster.ps()[0].port}"
-    assert p2pledger("light", "header", *far, "--json").values["epoch"] > 2
-    assert "is final" in p2pledger("light", "header", pruned.first, "-d", cluster.directory, *state).data
+    assert p2pledger("proof", "light", "header", *far, "--json").values["epoch"] > 2
+    assert "is final" in p2pledger("proof", "light", "header", pruned.first, "-d", cluster.directory, *state).data
     proved = p2pledger(
         "proof", "holdings", "broker-1", BOND, "-d", cluster.directory, "--out", tmp_path / "p", "--json"
     )
-    assert p2pledger("light", "holding", "broker-1", BOND, *far, "--json").values["free"] == proved.values["free"]
-    assert "Check the spelling" in p2pledger("light", "holding", "borker-1", BOND, *far).talk
-    assert p2pledger("light", "header", *files, "--node", "no port").code == 2
+    assert (
+        p2pledger("proof", "light", "holding", "broker-1", BOND, *far, "--json").values["free"] == proved.values["free"]
+    )
+    assert "Check the spelling" in p2pledger("proof", "light", "holding", "borker-1", BOND, *far).talk
+    assert p2pledger("proof", "light", "header", *files, "--node", "no port").code == 2
     wrong_pin = f"{pruned.first}:{'0' * 64}"
-    assert "Confirm --trusted-block" in p2pledger("light", "header", *far, "--trusted-block", wrong_pin).talk
+    assert "Confirm --trusted-block" in p2pledger("proof", "light", "header", *far, "--trusted-block", wrong_pin).talk
 
 
 def test_a_running_node_is_shown_and_not_pruned(p2pledger: Command, pruned: Market) -> None:
     place = "-d", pruned.cluster.directory
-    node, *_ = p2pledger("storage", "show", *place, "--json").values["nodes"]
+    node, *_ = p2pledger("node", "storage", "show", *place, "--json").values["nodes"]
     assert (node["kind"], node["first_height"]) == ("full", pruned.first - 1)
-    assert "after a pruned block" in p2pledger("block", "show", node["first_height"], *place).data
-    assert "Stop the node first" in p2pledger("storage", "prune", node["name"], "--keep", 1, *place).talk
+    assert "after a pruned block" in p2pledger("network", "block", "show", node["first_height"], *place).data
+    assert "Stop the node first" in p2pledger("node", "storage", "prune", node["name"], "--keep", 1, *place).talk
 
 
 def test_a_stopped_node_is_pruned(p2pledger: Command, tmp_path: Path) -> None:
-    assert "there is no node here" in p2pledger("storage", "show", "-d", tmp_path).talk
+    assert "there is no node here" in p2pledger("node", "storage", "show", "-d", tmp_path).talk
     place = "-d", grown(tmp_path).directory
-    assert "archive" in p2pledger("storage", "show", *place).data
-    assert p2pledger("storage", "prune", "node-7", "--keep", 20, *place).code == 2
-    assert p2pledger("storage", "prune", "node-1", "--keep", 20, *place, "--json").values["freed_bytes"] > 0
-    assert "0 blocks pruned" in p2pledger("storage", "prune", "node-1", "--keep", 20, *place).data
+    assert "archive" in p2pledger("node", "storage", "show", *place).data
+    assert p2pledger("node", "storage", "prune", "node-7", "--keep", 20, *place).code == 2
+    assert p2pledger("node", "storage", "prune", "node-1", "--keep", 20, *place, "--json").values["freed_bytes"] > 0
+    assert "0 blocks pruned" in p2pledger("node", "storage", "prune", "node-1", "--keep", 20, *place).data

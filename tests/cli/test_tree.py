@@ -1,4 +1,4 @@
-"""The tree of commands: its help fits a screen, former spellings work, and a run builds only its own command."""
+"""The tree of commands: its help fits a screen, typos get suggestions, and a run builds only its own command."""
 
 import re
 import subprocess
@@ -10,7 +10,7 @@ from typer.main import get_command
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
-from p2pledger.cli.layout import GUESSES, ROOT, entries_below, former_spellings
+from p2pledger.cli.layout import GUESSES, ROOT, entries_below
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from tests.cli.commands import Command
 
@@ -36,7 +36,7 @@ def test_the_top_level_help_fits_one_screen() -> None:
 
 
 @pytest.mark.slow
-def test_the_help_of_each_group_fits_one_screen_and_lists_no_former_spelling() -> None:
+def test_the_help_of_each_group_fits_one_screen() -> None:
     for path, entry in entries_below():
         if entry.members is not None:
             text = help_of(path)
@@ -45,7 +45,6 @@ def test_the_help_of_each_group_fits_one_screen_and_lists_no_former_spelling() -
             listed = re.findall(r"^  ([a-z][a-z0-9-]*) ", text.partition("Commands:")[2], re.MULTILINE)
             assert listed == command_at(path).visible()
             assert len(listed) == len(set(listed)), f"two commands of {path} have one name"
-            assert not {f"{path} {name}" for name in listed} & set(former_spellings())
 
 
 def test_every_operation_has_one_visible_place() -> None:
@@ -62,15 +61,6 @@ def test_no_field_of_an_operation_hides_behind_another_option() -> None:
         assert len(options) == len(set(options)), path
 
 
-@pytest.mark.slow
-def test_a_former_spelling_is_hidden_and_takes_the_same_options() -> None:
-    for former, present in former_spellings().items():
-        old, new = command_at(former), command_at(present)
-        assert (old.hidden, new.hidden) == (True, False), former
-        assert (old.help, [each.opts for each in old.params]) == (new.help, [each.opts for each in new.params])
-    assert command_at("market open_repo").help == command_at("repo open").help
-
-
 @pytest.mark.parametrize(
     ("typed", "meant"),
     [
@@ -80,6 +70,7 @@ def test_a_former_spelling_is_hidden_and_takes_the_same_options() -> None:
         ("repo opne", "'open'"),
         ("repo lst", "'list'"),
         ("market open-rep", "'p2pledger repo open'"),
+        ("market set_hold", "'p2pledger instruction hold'"),
     ],
 )
 def test_a_typo_is_answered_with_a_visible_spelling(p2pledger: Command, typed: str, meant: str) -> None:

@@ -29,7 +29,7 @@ def tune(p2pledger, monkeypatch, tmp_path):
         "p2pledger.lab.bench.tune.fresh_run",
         lambda kind, plan, progress, within_s, **_: surface.measure("", Plan(**plan), within_s),
     )
-    return lambda *options: p2pledger("tune", "--rate", 500, "--objective", 150, *options)
+    return lambda *options: p2pledger("bench", "tune", "--rate", 500, "--objective", 150, *options)
 
 
 @pytest.mark.slow
@@ -89,16 +89,18 @@ def test_the_printed_options_and_proposal_work_when_pasted(tune, p2pledger):
         return done
 
     run("node", "init", "Alpha", "-d", "alpha", "--address", "127.0.0.1:17400", "--role", "bank")
-    founded = run("genesis", "draft", "founding.toml", "alpha/card.toml", "--name", "bonds", *options, "--json").values
+    founded = run(
+        "network", "genesis", "draft", "founding.toml", "alpha/card.toml", "--name", "bonds", *options, "--json"
+    ).values
     assert recommended.items() <= founded["parameters"].items()
     try:
         # A later --set wins, which leaves the vote something to change.
         run("cluster", "up", "-n", 1, "--no-explorer", "--detach", *options, "--set", "block_interval_ms=3")
         assert load_genesis(Path("p2pledger-cluster")).parameters.batch_delay_ms == 7
         run(*shlex.split(told["proposal"])[1:])
-        run("proposal", "vote", 1, "yes", "--by", "CCDC")
-        run("proposal", "show", 1, "--wait")
-        in_force = run("rulebook", "--json").values["rules"]["parameters"]
+        run("network", "proposal", "vote", 1, "yes", "--by", "CCDC")
+        run("network", "proposal", "show", 1, "--wait")
+        in_force = run("network", "rulebook", "--json").values["rules"]["parameters"]
     finally:
         p2pledger("cluster", "down")
     assert {name: in_force[name]["value"] for name in recommended} == recommended
@@ -107,10 +109,10 @@ def test_the_printed_options_and_proposal_work_when_pasted(tune, p2pledger):
 @pytest.mark.slow
 def test_it_starts_from_the_values_in_force_and_its_proposal_applies_the_gain(tune, p2pledger):
     def enact(*proposal):
-        for words in proposal, ("proposal", "vote", next(numbers), "yes", "--by", "CCDC", "-d", "ours"):
+        for words in proposal, ("network", "proposal", "vote", next(numbers), "yes", "--by", "CCDC", "-d", "ours"):
             done = p2pledger(*words)
             assert done.code == 0, done.talk
-        assert p2pledger("proposal", "show", words[2], "--wait", "-d", "ours").code == 0
+        assert p2pledger("network", "proposal", "show", words[2], "--wait", "-d", "ours").code == 0
 
     numbers = iter((1, 2))
     Path("links.toml").write_text("[network]\nlatency_ms = 7\n")
@@ -134,7 +136,9 @@ def test_a_founding_file_gives_the_parameters_and_the_names_for_the_links(tune, 
     for port, name in enumerate(names, 17_400):
         p2pledger("node", "init", name, "-d", name, "--address", f"127.0.0.1:{port}", "--role", "bank")
     cards = [f"{name}/card.toml" for name in names]
-    p2pledger("genesis", "draft", "founding.toml", *cards, "--name", "bonds", "--set", "view_timeout_ms=3000")
+    p2pledger(
+        "network", "genesis", "draft", "founding.toml", *cards, "--name", "bonds", "--set", "view_timeout_ms=3000"
+    )
     links = '[regions.tokyo]\nnodes = ["Beta"]\n[regions.london]\nnodes = ["Alpha", "CCDC"]\n'
     links += '[[links]]\nbetween = ["Alpha", "CCDC"]\nlatency_ms = 33\n'
     settings = from_network("founding.toml", 500, 150, network=links)
@@ -170,7 +174,7 @@ def test_ctrl_c_in_a_real_run_keeps_the_earlier_ones_and_leaves_no_process(
     tmp_path, tmp_path_factory, new_interpreters
 ):
     temporary = tmp_path_factory.mktemp("nodes")
-    options = "tune --rate 30 --objective 200 --percentile 50 -n 1 --budget 130 --out out"
+    options = "bench tune --rate 30 --objective 200 --percentile 50 -n 1 --budget 130 --out out"
     with subprocess.Popen(
         [sys.executable, "-m", "p2pledger", *options.split()],
         cwd=tmp_path, env=environment(TMPDIR=str(temporary)), stderr=subprocess.PIPE, text=True,

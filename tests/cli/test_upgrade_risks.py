@@ -36,16 +36,16 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
         def run(*words: object):
             return p2pledger(*words, "-d", cluster.directory)
 
-        made = run("proposal", "make", file, "--by", "CCDC")
+        made = run("network", "proposal", "make", file, "--by", "CCDC")
         assert (made.code, "VENUE-B runs release 0.3.0 with rules up to 5" in made.talk) == (0, True)
-        assert f"rules up to {NEWEST_RULES}): CCDC, CSDC, VENUE-A" in run("doctor").data
+        assert f"rules up to {NEWEST_RULES}): CCDC, CSDC, VENUE-A" in run("node", "doctor").data
 
         cluster.stop("VENUE-A")
-        vote = "proposal", "vote", 1, "yes", "--by", "CCDC"
+        vote = "network", "proposal", "vote", 1, "yes", "--by", "CCDC"
         refused = run(*vote, "--json")
         assert (refused.code, refused.values["code"]) == (2, "risk_not_accepted")
         assert "the quorum is 3 of 4, and 2 can run them (VENUE-A could not be asked, VENUE-B runs" in refused.data
-        assert run("proposal", "vote", 1, "no", "--by", "VENUE-B").code == 0
+        assert run("network", "proposal", "vote", 1, "no", "--by", "VENUE-B").code == 0
         assert "the ledger would halt" in run(*vote, "--accept-risk").talk
 
         raw = "tx", "raw", "cast-vote", "--by", "CSDC", "--proposal", 1, "--ranking", 1

@@ -32,15 +32,15 @@ def test_each_step_says_for_whom_it_waits(p2pledger, tmp_path) -> None:
             return [each.removeprefix("waits for ") for each in run(line).splitlines() if each.startswith("waits for ")]
 
         legs = f"--legs 'broker-1,broker-2,{BOND},7; broker-2,broker-1,{CASH},700'"
-        terms = f"--reference T-1 --trade-day {today} --settle-day {today + timedelta(3)} {legs}"
+        terms = f"--reference T-1 --trade-date {today} --settlement-date {today + timedelta(3)} {legs}"
         assert waits(f"instruction enter --by broker-1 --counterparty broker-2 {terms}") == [
             "broker-2 to affirm instruction T-1"
         ]
         assert waits(f"instruction enter --by broker-2 --counterparty broker-1 {terms}") == []
-        hold = "instruction hold --instruction T-1 --party"
-        assert waits(f"{hold} broker-2 --on on") == []
-        assert waits(f"{hold} broker-1 --on off") == ["broker-2 to release instruction T-1 from hold"]
-        assert waits(f"{hold} broker-2 --on off") == []
+        hold = "instruction hold --instruction T-1 --by"
+        assert waits(f"{hold} broker-2") == []
+        assert waits(f"{hold} broker-1 --off") == ["broker-2 to release instruction T-1 from hold"]
+        assert waits(f"{hold} broker-2 --off") == []
 
         cancel = "instruction cancel --instruction T-1 --by"
         [asked] = waits(f"{cancel} broker-1")
@@ -53,8 +53,8 @@ def test_each_step_says_for_whom_it_waits(p2pledger, tmp_path) -> None:
         assert waits(f"draft sign {posted['id']} broker-1") == [asked]
         assert waits(f"{cancel} broker-2") == []
 
-        assert waits("instruction allow-partial --account broker-1 --on on")
-        quoted = f"--security {BOND} --money {CASH} --quantity 10 --expires-ms 30m"
+        assert waits("instruction allow-partial --by broker-1")
+        quoted = f"--security {BOND} --money {CASH} --quantity 10 --expires 30m"
         assert waits(f"market board indicate --by broker-1 --side buy {quoted}") == [ALWAYS["post_indication"]]
         request = json.loads(run(f"market board request --by broker-1 --side buy {quoted} --dealers broker-2 --json"))
         answer = f"--answers {request['object']} --side sell --price 100 {quoted}"
@@ -64,11 +64,11 @@ def test_each_step_says_for_whom_it_waits(p2pledger, tmp_path) -> None:
         ]
         accepted = f"--quote {quote['object']} --security {BOND} --quantity 10"
         assert waits(f"market board accept --by broker-1 {accepted}") == []
-        offer = f"--gives {BOND} --gives-amount 1 --takes {CASH} --takes-amount 99 --lots 1 --expires-ms 30m"
+        offer = f"--gives {BOND} --gives-amount 1 --takes {CASH} --takes-amount 99 --lots 1 --expires 30m"
         assert waits(f"market offer place --by broker-1 {offer}")[0].startswith("a taker")
         assert waits(f"market offer place --by broker-1 {offer} --simulate") == []
-        escrow = f"--asset {CASH} --amount 1 --beneficiary broker-2 --after-ms 10m --expires-ms 30m"
-        assert waits(f"account escrow open --account broker-1 {escrow}")[0].startswith("its fulfilment")
+        escrow = f"--asset {CASH} --amount 1 --beneficiary broker-2 --after 10m --expires 30m"
+        assert waits(f"account escrow open --by broker-1 {escrow}")[0].startswith("its fulfilment")
         assert waits(f"tx transfer broker-1 broker-2 {CASH} 1") == []
 
 

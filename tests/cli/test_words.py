@@ -19,9 +19,9 @@ def where_it_is_noon(p2pledger: Command, place: Place) -> tuple[str, str]:
     """Today, and a calendar whose midnight is half a day away: a trade for today does not become one for yesterday."""
     clock = Clock(time.time_ns() // 1_000_000)
     today, offset = (expanded(text, {}, clock, 0, 0) for text in ("{today}", "{noon}"))
-    hours = ("--opening-minute", "09:00", "--settlement-minute", "18:00", "--cut-off-minute", "20:00")
+    hours = ("--opening-time", "09:00", "--settlement-time", "18:00", "--cut-off-time", "20:00")
     made = p2pledger(
-        "market", "set-calendar", "--by", "CSDC", "--name", "NOON", "--utc-offset", offset, "--late", "refuse",
+        "market", "calendar", "set", "--by", "CSDC", "--name", "NOON", "--utc-offset", offset, "--late", "refuse",
         *hours, *place,
     )  # fmt: skip
     assert made.code == 0, made.talk
@@ -53,11 +53,11 @@ def test_a_code_is_told_with_its_meaning_and_both_values(p2pledger: Command, pla
     assert f"{theirs[:16]} by broker-6" in both.talk
     assert "--by" in both.talk
     # By one reference he means his own instruction when he holds it back, and that of the other when he affirms.
-    hold = p2pledger("market", "set-hold", "--instruction", "W-1", "--party", "broker-6", "--on", "on", *place)
+    hold = p2pledger("instruction", "hold", "--instruction", "W-1", "--by", "broker-6", *place)
     assert hold.code == 0, hold.talk
-    waiting = p2pledger("tasks", "broker-6", "--json", *place).values["lines"]
+    waiting = p2pledger("party", "tasks", "broker-6", "--json", *place).values["lines"]
     assert ("set_hold", theirs) in [(line["what"], line["reference"]) for line in waiting]
-    affirm = ("market", "affirm", "--instruction", "W-1", "--account", "broker-6", "--legs", told["digest"])
+    affirm = ("instruction", "affirm", "--instruction", "W-1", "--by", "broker-6", "--legs", told["digest"])
     assert p2pledger(*affirm, *place).code == 0
     assert p2pledger("instruction", "show", mine, "--json", *place).values["line"]["matching"] == "matched"
 
@@ -72,17 +72,19 @@ def test_who_lacks_what_is_said_by_refusals_and_tasks(p2pledger: Command, place:
     price = money_of(p2pledger, place, "broker-8") + 2_000_000
     trade = instruct(p2pledger, place, "broker-7", "broker-8", "W-2", str(price), *where_it_is_noon(p2pledger, place))
     digest = p2pledger("instruction", "show", "W-2", "--json", *place).values["digest"]
-    affirm = ("market", "affirm", "--instruction", "W-2", "--account", "broker-8", "--legs", digest)
+    affirm = ("instruction", "affirm", "--instruction", "W-2", "--by", "broker-8", "--legs", digest)
     assert p2pledger(*affirm, *place).code == 0
     lacks = "broker-8 lacks 2,000,000.00 CNY@ICBC"
-    lock = ("market", "lock-instruction", "--instruction", "W-2", "--by", "broker-7")
+    lock = ("instruction", "lock", "--instruction", "W-2", "--by", "broker-7")
     refused = p2pledger(*lock, *place)
     assert (refused.code, f"  who:   {lacks}\n" in refused.talk, "leg 1" in refused.talk) == (1, True, False)
     told = p2pledger(*lock, "--simulate", "--json", *place).values
     assert [(each["name"], each["needed"] - each["free"]) for each in told["short"]] == [("broker-8", 200_000_000)]
     assert lacks in p2pledger("instruction", "simulate", "W-2", *place).talk
     [task] = [
-        line for line in p2pledger("tasks", "broker-8", "--json", *place).values["lines"] if line["what"] == "cover"
+        line
+        for line in p2pledger("party", "tasks", "broker-8", "--json", *place).values["lines"]
+        if line["what"] == "cover"
     ]
     assert (task["reference"], task["sentence"].startswith(f"{lacks} for instruction W-2")) == (trade, True)
     assert task["deadline_ms"] == told_due(p2pledger, place)
@@ -99,30 +101,31 @@ def told_due(p2pledger: Command, place: Place) -> int:
 def test_a_block_shows_what_an_instruction_settled_in_it(p2pledger: Command, place: Place) -> None:
     instruct(p2pledger, place, "broker-7", "broker-8", "W-3", "120", *where_it_is_noon(p2pledger, place))
     digest = p2pledger("instruction", "show", "W-3", "--json", *place).values["digest"]
-    affirm = ("market", "affirm", "--instruction", "W-3", "--account", "broker-8", "--legs", digest)
+    affirm = ("instruction", "affirm", "--instruction", "W-3", "--by", "broker-8", "--legs", digest)
     assert p2pledger(*affirm, *place).code == 0
-    height = p2pledger("market", "settle", "--instruction", "W-3", "--by", "broker-8", "--json", *place).values[
+    height = p2pledger("instruction", "settle", "--instruction", "W-3", "--by", "broker-8", "--json", *place).values[
         "height"
     ]
-    told = p2pledger("block", "show", height, "--json", *place).values["settled"]
+    told = p2pledger("network", "block", "show", height, "--json", *place).values["settled"]
     assert [(row["what"], row["from"], row["to"], row["asset"], row["amount"]) for row in told] == [
         ("instruction W-3", "broker-7", "broker-8", BOND, "100"),
         ("instruction W-3", "broker-8", "broker-7", CASH, "120.00"),
     ]
-    shown = p2pledger("block", "show", height, *place).data.splitlines()
+    shown = p2pledger("network", "block", "show", height, *place).data.splitlines()
     assert "instruction W-3  broker-8  broker-7  CNY@ICBC           120.00" in shown
-    assert p2pledger("block", "show", 0, "--json", *place).values["settled"] == []
+    assert p2pledger("network", "block", "show", 0, "--json", *place).values["settled"] == []
 
 
 @pytest.mark.slow
 def test_a_block_shows_what_changed_hands_when_an_offer_was_used_up(p2pledger: Command, place: Place) -> None:
     offer = ("--by", "broker-7", "--gives", BOND, "--gives-amount", 5, "--takes", CASH, "--takes-amount", "500.25")
     placed = p2pledger(
-        "market", "place-offer", *offer, "--lots", 2, "--expires-ms", "2099-01-01T00:00Z", "--json", *place
+        "market", "offer", "place", *offer, "--lots", 2, "--expires", "2099-01-01T00:00Z", "--json", *place
     )
     taking = (
         "market",
-        "take-offer",
+        "offer",
+        "take",
         "--offer",
         placed.values["object"],
         "--by",
@@ -132,7 +135,9 @@ def test_a_block_shows_what_changed_hands_when_an_offer_was_used_up(p2pledger: C
         "--json",
         *place,
     )
-    told = p2pledger("block", "show", p2pledger(*taking).values["height"], "--json", *place).values["settled"]
+    told = p2pledger("network", "block", "show", p2pledger(*taking).values["height"], "--json", *place).values[
+        "settled"
+    ]
     assert [(row["from"], row["to"], row["asset"], row["amount"]) for row in told] == [
         ("broker-7", "broker-8", BOND, "10"),
         ("broker-8", "broker-7", CASH, "1,000.50"),
@@ -175,8 +180,8 @@ def test_a_break_is_listed_with_both_totals(held: int, difference: str) -> None:
 def test_a_reconciliation_that_does_not_agree_says_so_and_is_listed(p2pledger: Command, young_place: Place) -> None:
     mirror = "CND100000017@CCDC"
     described = p2pledger(
-        "market", "describe", "--by", "CCDC", "--asset", mirror, "--nature", "mirror", "--cfi", "DBFTFB", "--ticker",
-        "CGB", "--currency", "CNY", "--issue-size", 0, "--issue-day", "2026-01-05", "--maturity-day",
+        "asset", "describe", "--by", "CCDC", "--asset", mirror, "--nature", "mirror", "--cfi", "DBFTFB", "--ticker",
+        "CGB", "--currency", "CNY", "--issue-size", 0, "--issue-date", "2026-01-05", "--maturity-date",
         "2036-01-05", "--governing-law", "CN", "--documents", "cd" * 32, *young_place,
     )  # fmt: skip
     assert described.code == 0, described.talk
@@ -184,11 +189,14 @@ def test_a_reconciliation_that_does_not_agree_says_so_and_is_listed(p2pledger: C
     assert f"governing law  CN\ndocument       {'cd' * 32}" in shown
     assert p2pledger("asset", "show", "CND100000017@CSDC", "--json", *young_place).values["description"] is None
     held = 8_000_000
-    assert "0 breaks at height" in p2pledger("breaks", *young_place).talk
-    about = ("--asset", mirror, "--day", "2026-01-05", "--total", held - 10, "--statement", "ab" * 32)
-    done = p2pledger("market", "reconcile", *about, *young_place)
+    assert "0 breaks at height" in p2pledger("asset", "link", "breaks", *young_place).talk
+    about = ("--asset", mirror, "--date", "2026-01-05", "--total", held - 10, "--statement", "ab" * 32)
+    done = p2pledger("asset", "link", "reconcile", *about, *young_place)
     assert (done.code, "the totals do not agree" in done.talk) == (1, True)
-    [line] = p2pledger("breaks", "--json", *young_place).values["lines"]
+    [line] = p2pledger("asset", "link", "breaks", "--json", *young_place).values["lines"]
     assert (line["asset"], line["stated"], line["held"], line["is_open"]) == (mirror, held - 10, held, True)
-    assert "7,999,990      8,000,000         +10  open" in p2pledger("breaks", "--asset", mirror, *young_place).data
-    assert "the register outside 7,999,990, since" in p2pledger("tasks", "CCDC", *young_place).data
+    assert (
+        "7,999,990      8,000,000         +10  open"
+        in p2pledger("asset", "link", "breaks", "--asset", mirror, *young_place).data
+    )
+    assert "the register outside 7,999,990, since" in p2pledger("party", "tasks", "CCDC", *young_place).data

@@ -301,10 +301,10 @@ def test_a_validator_and_an_observer_take_part_in_a_network_of_processes(pair):
             euro = {"asset": "EUR@BANK", "kind": "money", "decimals": 2, "issuer": "A", "name": "Euro"}
             (await bank.ledger.do("define", **euro)).check()
             # These commands block the host's loop, and need the votes of its node meanwhile.
-            pair.at("A", "proposal", "make", pair.home / "R/admission.toml", "--by", "A")
+            pair.at("A", "network", "proposal", "make", pair.home / "R/admission.toml", "--by", "A")
             for voter in "AB":
-                pair.at(voter, "proposal", "vote", 1, "yes", "--by", voter)
-            pair.at("A", "proposal", "show", 1, "--wait")
+                pair.at(voter, "network", "proposal", "vote", 1, "yes", "--by", voter)
+            pair.at("A", "network", "proposal", "show", 1, "--wait")
             (await bank.ledger.do("issue", asset="EUR@BANK", target="R", amount="9.00")).check()
             async with aio.run_node(pair.home / "R") as observer:
                 assert (await observer.status()).state == "following"

@@ -135,7 +135,18 @@ async def test_the_events_of_an_account_in_python(tmp_path: Path) -> None:
         assert isinstance(events[-1], Changed)
         assert (events[-1].what, events[-1].before, events[-1].after) == ("offer", "", "4 left")
         assert events[-1].transaction == offered.id
-        command = [sys.executable, "-m", "p2pledger", "follow", "broker-1", "--until", "now", "-d", cluster.directory]
+        command = [
+            sys.executable,
+            "-m",
+            "p2pledger",
+            "account",
+            "follow",
+            "broker-1",
+            "--until",
+            "now",
+            "-d",
+            cluster.directory,
+        ]
         done = await trio.run_process([*command, "--after", opening[-1].cursor], capture_stdout=True)
         about = await trio.run_process(
             [sys.executable, "-m", "p2pledger", "cluster", "index", "--json", "-d", cluster.directory],
@@ -179,7 +190,9 @@ async def test_what_a_snapshot_has_undone_is_no_event(tmp_path: Path) -> None:
 
 async def test_in_a_closed_network_each_follows_what_concerns_him(tmp_path: Path) -> None:
     async with Cluster(1, seed=7, index=True, directory=tmp_path / "ledger") as cluster:
-        await trio.run_process([sys.executable, "-m", "p2pledger", "readers", "close", "-d", str(cluster.directory)])
+        await trio.run_process(
+            [sys.executable, "-m", "p2pledger", "network", "readers", "close", "-d", str(cluster.directory)]
+        )
         broker, bank = await cluster.ledger("broker-2"), await cluster.ledger("ICBC")
         assert [event async for event in broker.events("broker-2", until="now")]
         with pytest.raises(RequestFailed, match="broker-2 may not read the events of broker-1") as caught:

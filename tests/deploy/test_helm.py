@@ -266,7 +266,7 @@ def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPl
             seen = pod.run("grep -rh . keys nodes/*/node.key; env | grep ^P2PLEDGER_P || true; ls -R /run", name)
             counts = [seen.lower().count(word) for word in ("public_key", "seed", "encrypted", "passphrase")]
             assert counts == [files, 0, 0, 0]
-        pod.run("p2pledger market define --asset EUR@CSD --kind money --decimals 2 --issuer Alpha --name Euro")
+        pod.run("p2pledger asset define --asset EUR@CSD --kind money --decimals 2 --issuer Alpha --name Euro")
         other.healthy("Alpha")
         pod.start(*SERVICES)
         for name in SERVICES:

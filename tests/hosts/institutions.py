@@ -28,7 +28,7 @@ class Institution:
         self._terminal = self.host.start(sys.executable, terminal, PATIENCE_S, stdout=subprocess.PIPE)
 
     def __call__(self, words: str, *arguments: object, check: bool = True, **options: object) -> dict[str, Any]:
-        """What a command tells with --json. ``trade_day=X`` is ``--trade-day X``."""
+        """What a command tells with --json. ``trade_date=X`` is ``--trade-date X``."""
         named = [word for name, value in options.items() for word in (f"--{name.replace('_', '-')}", value)]
         line = [str(word) for word in (*words.split(), *arguments, *named, "--json")]
         print(json.dumps(line), file=self._terminal.stdin, flush=True)
@@ -82,33 +82,35 @@ def found(options: Mapping[Institution, Sequence[str]], *parameters: str) -> Non
     each(founders, lambda one: one.init(*options[one]))
     cards = [secretary.receive(one.directory / "card.toml", f"{one.name}.toml") for one in founders]
     settings = (f"--set={one}" for one in parameters)
-    secretary("genesis draft founding.toml", *cards, "--access=open", *settings, name="bond market")
+    secretary("network genesis draft founding.toml", *cards, "--access=open", *settings, name="bond market")
 
     def sign(one: Institution) -> str:
-        one("genesis sign", one.receive(secretary.host.folder / "founding.toml"), out=f"{one.name}.signature")
+        one("network genesis sign", one.receive(secretary.host.folder / "founding.toml"), out=f"{one.name}.signature")
         return secretary.receive(one.host.folder / f"{one.name}.signature")
 
-    secretary("genesis assemble founding.toml", *each(founders, sign), out="network.json")
+    secretary("network genesis assemble founding.toml", *each(founders, sign), out="network.json")
     each(founders, lambda one: one("node join", one.receive(secretary.host.folder / "network.json")))
 
 
 def decide(file: Path, voters: Sequence[Institution]) -> None:
     """The first voter proposes, all vote yes, and the change comes into force. One voter too many would be late."""
     proposer = voters[0]
-    number = proposer("proposal make", proposer.receive(file), by=proposer.name)["number"]
+    number = proposer("network proposal make", proposer.receive(file), by=proposer.name)["number"]
 
     def vote(one: Institution) -> None:
         wait_until(
-            lambda: one("proposal show", number, check=False), lambda found: "proposal" in found, interval_s=0.05
+            lambda: one("network proposal show", number, check=False),
+            lambda found: "proposal" in found,
+            interval_s=0.05,
         )
-        one("proposal vote", number, "yes", by=one.name)
+        one("network proposal vote", number, "yes", by=one.name)
 
     each(voters, vote)
-    proposer("proposal show --wait", number)
+    proposer("network proposal show --wait", number)
 
 
 def issue(keeper: Institution, asset: str, kind: str, decimals: int, amounts: Mapping[str, int]) -> None:
     """A new asset in the keeper's register."""
-    keeper("market define", asset=asset, kind=kind, decimals=decimals, issuer=keeper.name, name=asset)
+    keeper("asset define", asset=asset, kind=kind, decimals=decimals, issuer=keeper.name, name=asset)
     for holder, amount in amounts.items():
-        keeper("market issue", asset=asset, target=holder, amount=amount)
+        keeper("asset issue", asset=asset, target=holder, amount=amount)

@@ -64,7 +64,7 @@ class Story:
         return [self.all[name] for name in names.split()]
 
     def regions(self) -> dict:
-        [check] = [one for one in self.alpha("doctor", check=False)["checks"] if one["name"] == "regions"]
+        [check] = [one for one in self.alpha("node doctor", check=False)["checks"] if one["name"] == "regions"]
         return check
 
     def join(self, newcomer: Institution, *options: str) -> None:
@@ -114,21 +114,27 @@ class Story:
         file = self.alpha.host.folder / "expulsion.toml"
         file.write_text('title = "Expel Delta"\n[[change]]\ndo = "expel_member"\nmember = "Delta"\n')
         decide(file, self.named("Alpha Bravo Charlie Echo Foxtrot Hotel"))
-        [seats] = self.alpha("validators show")["sets"]
+        [seats] = self.alpha("network validators show")["sets"]
         assert sorted(seat["name"] for seat in seats["members"]) == SEATED_AT_LAST.split()
         assert self.regions()["critical"] == []
-        refused = self.all["Delta"]("proposal make --set due_per_block=2048", by="Delta", check=False)
+        refused = self.all["Delta"]("network proposal make --set due_per_block=2048", by="Delta", check=False)
         assert refused["reason"] == "expelled", refused
 
     def the_trades_of_the_day_are_instructed(self) -> None:
         """Charlie sells 100 bonds to Echo and buys 90 back. Both have only what they owe net."""
         now = datetime.now(UTC)
         # It is noon in this market, so that no day ends during the test.
-        hours = {"opening_minute": "08:00", "settlement_minute": "16:00", "cut_off_minute": "18:00", "late": "move"}
+        hours = {"opening_time": "08:00", "settlement_time": "16:00", "cut_off_time": "18:00", "late": "move"}
         offset = f"{12 - now.hour:+03}:00"
-        self.alpha("market set-calendar", by="Alpha", name="XNET", utc_offset=offset, weekend="", **hours)
-        self.alpha("market set-netting", by="Alpha", market="XNET", mode="both")
-        terms = {"calendar": "XNET", "trade_day": now.date(), "settle_day": now.date(), "tolerance": 0, "leg_count": 2}
+        self.alpha("market calendar set", by="Alpha", name="XNET", utc_offset=offset, weekend="", **hours)
+        self.alpha("netting set", by="Alpha", market="XNET", mode="both")
+        terms = {
+            "calendar": "XNET",
+            "trade_date": now.date(),
+            "settlement_date": now.date(),
+            "tolerance": 0,
+            "leg_count": 2,
+        }
         trades = {
             "T-1": f"Charlie,Echo,{BOND},100; Echo,Charlie,{CASH},10000",
             "T-2": f"Echo,Charlie,{BOND},90; Charlie,Echo,{CASH},9090",
@@ -137,7 +143,7 @@ class Story:
         def instruct(one: Institution) -> None:
             sides = {"by": one.name, "counterparty": "Echo" if one.name == "Charlie" else "Charlie", "origin": "party"}
             for reference, legs in trades.items():
-                one("market instruct", reference=reference, legs=legs, **sides, **terms)
+                one("instruction enter", reference=reference, legs=legs, **sides, **terms)
 
         each(self.named("Charlie Echo"), instruct)
 
@@ -145,7 +151,7 @@ class Story:
         """The five that are left are just a quorum, so nothing becomes final without the newcomer's vote."""
         lot = {"gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1}
         expires_ms = int(time.time() + 86_400) * 1_000
-        offer = self.all["Golf"]("market place-offer", by="Golf", lots=UNITS, expires_ms=expires_ms, **lot)["object"]
+        offer = self.all["Golf"]("market offer place", by="Golf", lots=UNITS, expires=expires_ms, **lot)["object"]
         log = self.bravo.host.folder / "trades.txt"
         with log.open("w") as out:
             trader = self.bravo.host.start(sys.executable, HERE / "trader.py", "Bravo", offer, RATE, stdout=out)
@@ -173,7 +179,7 @@ class Story:
 
     def two_regions_are_lost_and_come_back(self) -> None:
         self.network.cut("london")
-        close = "market close-cycle --market XNET --cycle 1 --timeout 600 --json"
+        close = "netting close-cycle --market XNET --cycle 1 --timeout 600 --json"
         closing = self.alpha.host.start(*P2PLEDGER, *close.split(), stdout=subprocess.DEVNULL)
 
         def has_noticed() -> bool:
@@ -208,10 +214,10 @@ class Story:
             ]
 
         wait_until(agreeing, lambda found: found == SEATED_AT_LAST.split(), interval_s=1)
-        assert regulator("fork evidence")["lines"] == []
+        assert regulator("network fork evidence")["lines"] == []
         stopped = self.named("Echo Regulator")
         assert each(stopped, lambda one: one.host.stop(one.node)) == [0, 0]
         assert all(each(stopped, lambda one: one("verify")["ok"]))
         shutil.copytree(self.all["Echo"].store, regulator.host.folder / "Echo", ignore=lambda *_: ["node.key"])
-        compared = regulator("fork compare", regulator.store.relative_to(regulator.host.folder), "Echo")
+        compared = regulator("network fork compare", regulator.store.relative_to(regulator.host.folder), "Echo")
         assert compared["common_height"] > regulator.logged("state_synced")[0]["height"]

@@ -21,6 +21,14 @@ MARKETS = {
 }
 """Release -> the pages of its manual whose networks are recorded."""
 
+_GROUPS = {
+    "account": "look-through orders positions",
+    "market": "venue",
+    "network": "block delegates fork stake validators",
+    "party": "investor permissions tasks",
+    "proof": "certificate",
+}
+
 
 def unpacked(commit: str, name: str, folder: Path) -> Path:
     """Unpack a release's network of this engine or market into ``folder``, and return its directory."""
@@ -29,15 +37,24 @@ def unpacked(commit: str, name: str, folder: Path) -> Path:
     return folder / name
 
 
+def present_spelling(command: str) -> str:
+    """Return a command of a release before 0.6.0, when commands had no groups, as it is spelt now."""
+    first = command.partition(" ")[0]
+    return next((f"{group} {command}" for group, names in _GROUPS.items() if first in names.split()), command)
+
+
 def facts_in(directory: Path) -> Any:
     """Return the answers that the release gave when it wrote this directory."""
-    return json.loads((directory / "facts.json").read_text(encoding="utf-8"))
+    facts = json.loads((directory / "facts.json").read_text(encoding="utf-8"))
+    if "answers" in facts:
+        facts["answers"] = {present_spelling(command): answer for command, answer in facts["answers"].items()}
+    return facts
 
 
 def rewind_clocks(directory: Path) -> None:
     """Let a stored Simplex cluster resume at the time of its recording, so that none of its deadlines has passed."""
     facts, file = facts_in(directory), directory / "cluster.json"
-    recorded_ms = facts["answers"][f"block show {facts['transfer']['height']}"]["time_ms"]
+    recorded_ms = facts["answers"][f"network block show {facts['transfer']['height']}"]["time_ms"]
     file.write_text(json.dumps(json.loads(file.read_text()) | {"ahead_ms": recorded_ms - time.time_ns() // 10**6}))
 
 

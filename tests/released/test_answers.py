@@ -16,7 +16,7 @@ import pytest
 from tests.cli.commands import Command
 from tests.released.answers import answer_faults
 from tests.released.history import RELEASED, environment_of, program_of
-from tests.released.stored import facts_in, unpacked
+from tests.released.stored import facts_in, present_spelling, unpacked
 
 BOND, SHARE = "CND100000017@CSDC", "CNE100000007@CSDC"
 
@@ -117,7 +117,7 @@ def test_commands_answer_as_they_did(
     facts = facts_in(place[1])
 
     def ask_here(question: str) -> tuple[int, object]:
-        done = p2pledger(*question.split(), "--json", P2PLEDGER_DIRECTORY=str(place[1]))
+        done = p2pledger(*present_spelling(question).split(), "--json", P2PLEDGER_DIRECTORY=str(place[1]))
         return done.code, without_measures(done.values)
 
     def compare(questions: list[str]) -> list[str]:

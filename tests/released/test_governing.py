@@ -35,24 +35,28 @@ async def test_a_stored_cluster_is_governed(commit, tmp_path, p2pledger):
 
     async with Cluster(directory=directory, processes=False) as cluster:
         held = (await run("holdings", "broker-1"))["holdings"]
-        assert (await run("rulebook"))["rules"]["network"]["rules_version"] == {"value": NEWEST_RULES_OF[commit]}
+        assert (await run("network", "rulebook"))["rules"]["network"]["rules_version"] == {
+            "value": NEWEST_RULES_OF[commit]
+        }
         if NEWEST_RULES_OF[commit] == FIRST_RULES:
-            assert "not_in_force" in str(await run("proposal", "make", proposal, "--by", "CCDC", fails=True))
+            assert "not_in_force" in str(await run("network", "proposal", "make", proposal, "--by", "CCDC", fails=True))
             # `rules propose` would name the epoch after the next one: a thousand more empty blocks.
             RulesProposal(genesis.network_id, NEWEST_RULES, 1).save(rules)
             for validator in QUORUM:
-                await run("rules", "approve", rules, validator)
-            height = (await run("rules", "submit", rules))["from_height"]
+                await run("network", "rules", "approve", rules, validator)
+            height = (await run("network", "rules", "submit", rules))["from_height"]
             async with cluster.connect() as client:  # `wait_agreement` opens a session for each question.
                 await await_until(client.final_height, lambda final: final >= height, timeout_s=600, interval_s=0.2)
             await wait_agreement(cluster, 60, height)
 
-        await run("proposal", "make", proposal, "--by", "CCDC")
+        await run("network", "proposal", "make", proposal, "--by", "CCDC")
         for member in QUORUM:
-            await run("proposal", "vote", 1, "yes", "--by", member)
-        await wait_agreement(cluster, 60, (await run("proposal", "show", 1, "--wait"))["height"])
+            await run("network", "proposal", "vote", 1, "yes", "--by", member)
+        await wait_agreement(cluster, 60, (await run("network", "proposal", "show", 1, "--wait"))["height"])
         for node in cluster.nodes:
-            assert (await run("rulebook", "--node", node))["rules"]["parameters"]["block_bytes"] == {"value": 8_388_608}
+            assert (await run("network", "rulebook", "--node", node))["rules"]["parameters"]["block_bytes"] == {
+                "value": 8_388_608
+            }
         assert (await run("holdings", "broker-1"))["holdings"] == held
         await run("tx", "trade", "broker-1", "broker-2", SHARE, 1, "CNY@ICBC", 10)
         refused = await run("tx", "trade", "broker-1", "broker-8", SHARE, 1, "CNY@ICBC", 10, fails=True)

@@ -126,11 +126,11 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
             (tmp_path / "rules.toml").write_text(
                 f'title = "New rules"\n[[change]]\ndo = "activate_rules"\nversion = {version}\n'
             )
-            await run("proposal", "make", tmp_path / "rules.toml", "--by", "CCDC")
+            await run("network", "proposal", "make", tmp_path / "rules.toml", "--by", "CCDC")
             for member in cluster.nodes[:3]:
-                await run("proposal", "vote", number, "yes", "--by", member)
-            await run("proposal", "show", number, "--wait")
-            assert json.loads(await run("rules", "show", "--json"))["in_force"] == version
+                await run("network", "proposal", "vote", number, "yes", "--by", member)
+            await run("network", "proposal", "show", number, "--wait")
+            assert json.loads(await run("network", "rules", "show", "--json"))["in_force"] == version
 
         [task] = (await ledger.client.tasks(cluster.consortium.account("broker-1"))).statement.lines
         assert task.what == "end_contract"

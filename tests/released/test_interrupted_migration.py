@@ -85,7 +85,7 @@ def test_a_kill_between_file_operations_loses_nothing(release, archive, name, tm
     assert set(found) == {found[-1]}
     assert found[-1].startswith("True ")
     if name == "simplex":
-        recorded = facts_in(tmp_path / name)["answers"]["positions broker-1"]
+        recorded = facts_in(tmp_path / name)["answers"]["account positions broker-1"]
         assert found[-1] == "True {height} {state_root}".format_map(recorded)
 
 

@@ -48,7 +48,7 @@ def test_a_client_of_0_5_0_is_refused_only_the_transactions_of_version_8(p2pledg
             shown = run_old("block", "show", outcome.height)
             assert (shown.stdout, "rules version 8: upgrade p2pledger" in shown.stderr) == ("", True)
             assert "internal error" not in shown.stderr
-            assert outcome.id.hex()[:16] in p2pledger("block", "show", outcome.height, *place).data
+            assert outcome.id.hex()[:16] in p2pledger("network", "block", "show", outcome.height, *place).data
         assert "a repeat" in run_old("tx", "transfer", *PAYMENT, "--once", "dated").stdout
         assert run_old("tx", "transfer", *PAYMENT, "--once", "new").returncode == 0
 

@@ -73,8 +73,8 @@ def test_a_drill_passes_a_backup_and_fails_it_once_a_snapshot_is_cut_short(facts
 
 
 def test_the_founding_files_give_the_same_network(facts, run):
-    run("genesis assemble founding.toml Alpha.signature --out again.json")
-    run("genesis draft again.toml alpha/card.toml --name bonds")
+    run("network genesis assemble founding.toml Alpha.signature --out again.json")
+    run("network genesis draft again.toml alpha/card.toml --name bonds")
     assert "frankfurt" in Path("again.toml").read_text(encoding="utf-8")
     for name in ("network", "again"):
         run(f"node init Client-{name} --kind client", name)
@@ -85,7 +85,7 @@ def test_the_founding_files_give_the_same_network(facts, run):
 @pytest.mark.parametrize("release", RELEASED[6:])
 @pytest.mark.parametrize("name", ["default", "restricted", "no-rules", "no-access", "no-rules-or-access"])
 def test_a_signed_founding_file_gives_its_genesis_whatever_it_omits(facts, run, name):
-    run(f"genesis assemble founding/{name}.toml founding/{name}.signature --out again.json")
+    run(f"network genesis assemble founding/{name}.toml founding/{name}.signature --out again.json")
     for directory, network in ("first", f"founding/{name}.json"), ("second", "again.json"):
         run("node init Client --kind client", directory)
         run(f"node join {network}", directory)
@@ -255,7 +255,7 @@ def test_unfinished_work_is_finished_on_the_stored_cluster(facts, run, start):
     start("cluster")
     traded = facts["trade"]["height"]
     assert [bonds(run, "broker-2", options=f"--at {height}") for height in (traded - 1, traded)] == [0, 50]
-    assert run(f"light holding broker-2 {BOND} --state light.state")["free"] == facts["light"]["free"]
+    assert run(f"proof light holding broker-2 {BOND} --state light.state")["free"] == facts["light"]["free"]
     run("message in sell.xml --as broker-1")
     assert len(run("instruction list")["lines"]) == 1
 

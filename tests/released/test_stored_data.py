@@ -107,7 +107,7 @@ def test_a_stored_cluster_replays(engine: str, release: str, tmp_path: Path, p2p
     assert [(node["verdict"], node["executed_from"]) for node in verified["nodes"]] == [("sound", 1)] * 4
     assert all(node["transactions"] for node in verified["nodes"])
     if engine == "simplex":
-        kept = facts_in(directory)["answers"]["positions broker-1"]
+        kept = facts_in(directory)["answers"]["account positions broker-1"]
         assert {(node["height"], node["state_root"]) for node in verified["nodes"]} == {
             (kept["height"], kept["state_root"])
         }

@@ -72,7 +72,7 @@ def market(request, tmp_path):
 
 def test_a_booking_is_affirmed_once(market, p2pledger):
     first = market.buy("B-1", 7)
-    words = "--instruction", "B-1", "--account", CUSTOMER, "--legs", market.show(first).digest.hex()
+    words = "--instruction", "B-1", "--by", CUSTOMER, "--legs", market.show(first).digest.hex()
     done = p2pledger("instruction", "affirm", *words, "--own-reference", "007", "-d", market.home)
     assert done.code == 0, done.talk
     market.refuses("already matched", market.buy("B-2", 7), "7")
@@ -200,7 +200,7 @@ def test_a_retired_booking_is_not_affirmed_again(market):
 @pytest.mark.slow
 def test_a_drafted_affirmation_keeps_the_terms_that_were_read(market, p2pledger, tmp_path):
     digest, draft = market.show(market.buy("B-1", 7)).digest.hex(), tmp_path / "affirm.draft"
-    words = "--instruction", "B-1", "--account", SELLER, "--legs", digest, "--own-reference", "S-1"
+    words = "--instruction", "B-1", "--by", SELLER, "--legs", digest, "--own-reference", "S-1"
     assert p2pledger("instruction", "affirm", *words, "--draft", draft, "-d", market.home).code == 0
     market.others.market.correct_instruction(instruction="B-1", by=BUYER, legs=legs(8)).check()
     for step in ("sign", draft, SELLER), ("send", draft):

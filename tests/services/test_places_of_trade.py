@@ -9,6 +9,7 @@ import trio
 from p2pledger import InvalidInput, connect
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.preparing.places import StatedPlace, read_place
+from p2pledger.primitives.notation.options import options_for
 from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.services.face_values import SETTINGS_FILE
 from p2pledger.services.iso20022.example import example
@@ -53,7 +54,7 @@ def side(firm, reference, quantity, **more):
 
 
 async def enter(firm, reference, quantity, *more):
-    options = [f"--{name.replace('_', '-')}={value}" for name, value in side(firm, reference, quantity).items()]
+    options = options_for("instruct", side(firm, reference, quantity))
     return await firm.run("instruction", "enter", *options, *more)
 
 
@@ -128,7 +129,7 @@ async def test_commands_and_the_library_state_a_place(cluster, tmp_path, p2pledg
         theirs, _ = (x.check().made for x in await buyer.ledger.each_of([("instruct", each) for each in sides]))
         assert await place_of(buyer, "B-5") == (VENUE, "awaits_report")
         digest = (await seller.ledger.client.instruction(bytes.fromhex(theirs))).statement.digest.hex()
-        words = "--instruction", theirs, "--account", SELLER, "--legs", digest, "--own-reference", "S-2"
+        words = "--instruction", theirs, "--by", SELLER, "--legs", digest, "--own-reference", "S-2"
         assert (await seller.run("instruction", "affirm", *words, "--otc", "on")).code == 0
         assert await place_of(seller, "S-2") == ("OTC", "matched")
 

@@ -80,11 +80,11 @@ def test_the_command_warns_of_a_rival_or_refuses(cluster, p2pledger):
         (SELLER, BUYER, "--reference", Side("OLD", 2, 20)),
         (SELLER, BUYER, "--own-reference", Side("NEW", 3, 30)),
     ):
-        terms = f"--trade-day={TODAY}", "--settle-day=2099-01-05", "--legs", side.legs
+        terms = f"--trade-date={TODAY}", "--settlement-date=2099-01-05", "--legs", side.legs
         assert run("enter", "--by", by, "--counterparty", other, option, side.reference, *terms).code == 0
     for name, options, code in ("OLD", [], 0), ("NEW", [], 1), ("NEW", ["--separate", "on"], 0):
         digest = run("show", name, "--json").values["digest"]
-        done = run("affirm", "--instruction", name, "--account", BUYER, "--legs", digest, *options)
+        done = run("affirm", "--instruction", name, "--by", BUYER, "--legs", digest, *options)
         assert (done.code, "the same trade as your B-1" in done.talk) == (code, not options), done.talk
 
 

@@ -8,6 +8,7 @@ from datetime import UTC, date, datetime
 import trio
 
 from p2pledger import connect
+from p2pledger.primitives.notation.options import options_for
 from p2pledger.services.iso20022.example import example
 from tests.services.fix.gateway.market import BOND, CASH, Site, session
 from tests.services.venues.files import directory_of
@@ -62,7 +63,7 @@ class Firm:
         return {**parties, "trade_day": str(TODAY), "settle_day": str(side.settles), "legs": side.legs}
 
     async def command(self, side, is_new):
-        options = [f"--{name.replace('_', '-')}={value}" for name, value in self.fields(side).items()]
+        options = options_for("instruct", self.fields(side))
         done = await self.run("instruction", "enter", *options)
         assert done.code == (not is_new), done.talk
 

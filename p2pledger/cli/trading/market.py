@@ -1,7 +1,7 @@
 """One command for each ledger operation, generated from its schema.
 
-The fields of an operation are the options, named by ``spellings.py`` and parsed by ``notation/operations.py``. Its
-docstrings are the help. A node reports the required signers from the operation's rule; the keys come from
+The fields of an operation are the options, named by ``notation/options.py`` and parsed by ``notation/operations.py``.
+Its docstrings are the help. A node reports the required signers from the operation's rule; the keys come from
 ``--directory``. A new operation therefore only declares the path and the summary of its ``command``.
 
 Commands are generated on lookup, so that ``p2pledger --help`` does not load the operations.
@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
-from typer.core import TyperGroup
 
 from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
@@ -28,7 +27,7 @@ from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names, read_policy_cards, with_key_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
-from p2pledger.cli.trading.spellings import SWITCH, OperationCommand, option_name, option_names
+from p2pledger.cli.trading.operation_parsing import SWITCH, OperationCommand
 from p2pledger.client.api.preparing.references import INSTRUCTION_KIND, expand_references, record_kinds
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -47,6 +46,9 @@ if TYPE_CHECKING:
 
 _FIELD: Final = "field_"
 """The prefix of the parameters for an operation's fields, so that they cannot clash with common options."""
+
+_IN_EVERY_REQUEST: Final = {"whole_units": True}
+"""Part of the request digest of each generated command. Ledgers store these digests, so it must never change."""
 
 _OTHER_NAMES: Final = {
     INSTRUCTION_KIND: "reference, its ",
@@ -105,34 +107,10 @@ class _FileSending(Sending):
     draft: DraftFileOption = None
 
 
-class MarketCommands(TyperGroup):
-    """All operations in one flat group, for scripts that embed ``app``. ``layout.py`` groups them by noun."""
-
-    def list_commands(self, ctx: Any) -> list[str]:
-        from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
-
-        return [name.replace("_", "-") for name in OPERATIONS_BY_NAME]
-
-    def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
-
-        name = cmd_name.replace("-", "_")
-        return operation_command(name) if name in OPERATIONS_BY_NAME else None
-
-
-app = typer.Typer(cls=MarketCommands, help="Every ledger operation, with its fields as options.", no_args_is_help=True)
-
-
-@app.callback()
-def market() -> None:
-    """Every ledger operation, with its fields as options."""
-
-
-def operation_command(operation: str, *, whole_units: bool = False) -> Any:
+def operation_command(operation: str) -> Any:
     """Return the command that sends an operation, with its fields as options.
 
-    A calendar may name its time zone, whose offsets from UTC are then looked up here. ``whole_units`` is passed to
-    ``Names``; it is off for the former spellings of commands.
+    A calendar may name its time zone, whose offsets from UTC are then looked up here.
     """
     from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, PRICING
     from p2pledger.client.api.checks.hash_locks import FULFIL_ESCROW
@@ -140,6 +118,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import note_on_omitted_terms, placeholder
     from p2pledger.primitives.notation.operations import has_first_value, is_optional_field, merge_lists
+    from p2pledger.primitives.notation.options import option_name, option_of
     from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
     from p2pledger.primitives.schema.amendments import is_term, stated_fields
     from p2pledger.primitives.schema.fields import SigningPolicy, Switch
@@ -165,7 +144,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
         fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
         if has_on:
-            fields.setdefault("on", "off" if off else "on")
+            fields["on"] = "off" if off else "on"
         amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None
         if operation == _MARGIN and fields.keys() & {"write_text", "document"}:
             amend = partial(with_text, path=fields.pop("write_text", None), document=fields.pop("document", None))
@@ -180,7 +159,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             fields["data"] = os.fsencode(fields.pop("text")).hex()
         try:
             with risk_scope(accept_risk):
-                send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units, amend=amend)
+                send_operation(name, fields, sign, **asdict(sending), amend=amend, request_fields=_IN_EVERY_REQUEST)
         except InvalidInput as error:
             if operation == _APPEND and error.what.endswith("not valid for field data") and given[_FIELD + "data"]:
                 error.hint = "--data takes hexadecimal digits. Give text with --text"
@@ -221,10 +200,10 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         )
     for item in form:
         if item.name == "on":
-            parameters += _on_parameters(kind)
+            parameters.append(_off_parameter(kind))
             continue
         may_lack = is_optional_field(kind, item)
-        explained = _option_help(kind, item, whole_units=whole_units)
+        explained = _option_help(kind, item)
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
         if kind.amends:
@@ -232,7 +211,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         if is_term(kind, item) and not has_first_value(kind, item) and operation != "correct_instruction":
             explained += " Required at first."
         metavar = SWITCH if isinstance(item, Switch) else placeholder(item)
-        option = typer.Option(*option_names(operation, item), metavar=metavar, help=explained, show_default=False)
+        option = typer.Option(option_of(operation, item), metavar=metavar, help=explained, show_default=False)
         taken: Any = list[str] if item.name in lists else str
         parameters.append(
             inspect.Parameter(
@@ -257,7 +236,9 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     epilog = f"{note_on_omitted_terms(kind)} {epilog}".lstrip()
     summary = _for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind)
     single.command(name, cls=OperationCommand, help=summary, epilog=epilog)(command(run))
-    return typer.main.get_command(single)
+    made: Any = typer.main.get_command(single)
+    made.options_by_field = {option_name(item.name): option_of(operation, item) for item in form}
+    return made
 
 
 def sending_parameters(group: type[Sending] = Sending) -> list[inspect.Parameter]:
@@ -268,23 +249,18 @@ def sending_parameters(group: type[Sending] = Sending) -> list[inspect.Parameter
     ]
 
 
-def _on_parameters(kind: type[Operation]) -> list[inspect.Parameter]:
-    """Return the options for the field ``on``: ``--off``, and the released ``--on``, which the help omits."""
+def _off_parameter(kind: type[Operation]) -> inspect.Parameter:
+    """Return ``--off``, the option for the field ``on``."""
     from p2pledger.primitives.notation.meanings import field_docstring
 
     effect = field_docstring(kind, "on").removeprefix("Whether ")
     off = Annotated[bool, typer.Option("--off", help=f"Reverse the command. Without this option, {effect}")]
-    on = Annotated[str | None, typer.Option("--on", metavar=SWITCH, hidden=True)]
-    return [
-        inspect.Parameter("off", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=off),
-        inspect.Parameter(_FIELD + "on", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=on),
-    ]
+    return inspect.Parameter("off", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=off)
 
 
-def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> str:
+def _option_help(kind: type[Operation], field: Field) -> str:
     from p2pledger.client.api.preparing.expiry import DEADLINE_FIELDS
     from p2pledger.primitives.notation.meanings import field_help
-    from p2pledger.primitives.schema.fields import Amount
 
     form = ""
     if record := record_kinds(kind).get(field.name):
@@ -295,16 +271,15 @@ def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> s
         form = "such as '09:15 call, 09:30 continuous, 15:00 closed'"
     elif field.name == "only":
         form = "controllers' names or identifiers, as 'account positions' prints them"
-    elif isinstance(field, Amount) and field.counted and field.of and not whole_units:
-        form = "write its decimals, as in 5.00"
     return _for_terminal(field_help(kind, field, form), kind)
 
 
 def _for_terminal(text: str, kind: type[Operation]) -> str:
     """Replace the code markup of a docstring: a field becomes its option, and other code is quoted."""
+    from p2pledger.primitives.notation.options import option_of
     from p2pledger.primitives.schema.forms import operation_name
 
-    options = {field.name: option_names(operation_name(kind), field)[0] for field in kind.form}
+    options = {field.name: option_of(operation_name(kind), field) for field in kind.form}
     return re.sub(r"`+([^`]+)`+", lambda code: options.get(code[1], f"'{code[1]}'"), text)
 
 
@@ -320,15 +295,16 @@ def send_operation(
     as_json: bool,
     draft: Path | None,
     *,
-    whole_units: bool = False,
     once: str = "",
     for_approval: bool = False,
     amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None,
     first_terms: Mapping[str, str] | None = None,
+    request_fields: Mapping[str, object] | None = None,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft.
 
     ``amend`` completes it. ``first_terms`` are the command's own defaults, unless the operation amends a record.
+    ``request_fields`` join ``texts`` in the digest by which the ledger recognises a repeat.
     """
     import time
     from dataclasses import replace
@@ -359,7 +335,7 @@ def send_operation(
 
     cluster = ClusterState.load(directory)
     now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
-    written, request = texts, request_digest([(name, {**texts, "whole_units": whole_units or None})])
+    written, request = texts, request_digest([(name, {**texts, **(request_fields or {})})])
     texts, zone = with_offsets(name, with_expiry(texts, now_ms), now_ms)
     if zone:
         say(zone)
@@ -373,7 +349,7 @@ def send_operation(
 
             return await build_affirmation(client, names, texts), names
         given, names = await expand_references(client, names, name, texts)
-        units, salt = replace(names, whole_units=whole_units), os.urandom(16)
+        units, salt = replace(names, whole_units=True), os.urandom(16)
         if (kind := operation_kind(name)).amends:
             operation = await build_amendment(client, kind, given, units, salt, first_terms=first_terms or {})
         else:

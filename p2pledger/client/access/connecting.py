@@ -36,7 +36,6 @@ async def connect(
     keys: Iterable[str | Path | Keypair] = (),
     outbox: str | Path = "",
     node_key: bytes | None = None,
-    strict_once: bool = True,
 ) -> AsyncIterator[Ledger]:
     """Connect by the ``directory`` of a cluster or institution, or by ``host``, ``port``, ``genesis`` and ``keys``.
 
@@ -44,13 +43,10 @@ async def connect(
     as; by default the directory's operator, or the owner of the first key. ``outbox`` is a file that keeps transactions
     across restarts. ``node`` names the only node to use. ``node_key`` is the public key of the node at ``host``, needed
     if it is not in the genesis. Without these two, the client moves to another validator when its node is lost or not
-    current. ``strict_once`` can only be true: an idempotency key is always refused for other arguments.
+    current.
 
     Raises InvalidInput for incomplete arguments, BadConfiguration for invalid files, and CannotConnect.
     """
-    if not strict_once:
-        hint = "Leave it out, and give each payment its own idempotency key"
-        raise InvalidInput("strict_once cannot be turned off", hint=hint, code="usage")
     keys = list(keys)
     if directory and not (host or port or genesis):
         remote = RemoteNetwork(Path(directory), node=node)

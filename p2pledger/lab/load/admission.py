@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.conditions.instruments import Accreditation, InstrumentRow, holds_until
 from p2pledger.primitives.market.instruments import InstrumentStatus
 from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.notation.options import options_for
 
 _SETUP_MS: Final = 120_000
 """How long an accreditation must still last, so that a run can fund its accounts."""
@@ -69,6 +70,5 @@ def admission_hint(steps: Sequence[AdmissionStep]) -> str:
         if step.operation == "accredit":
             fields["by"] = "AUTHORITY"
             hint += ". AUTHORITY is a depository, a regulator or an operator, and runs the first"
-        options = [word for name, value in fields.items() for word in (f"--{name.replace('_', '-')}", value)]
-        lines.append(f"    p2pledger {step.command} {shlex.join(options)}")
+        lines.append(f"    p2pledger {step.command} {shlex.join(options_for(step.operation, fields))}")
     return "\n".join([f"{hint}:", *lines])

@@ -92,15 +92,15 @@ class Network:
         self.propose("asset define", asset=asset, kind="security", decimals=0, issuer="Acme", name=name)
         issue = {"asset": asset, "target": "Acme", "amount": quantity}
         assert "not_accredited" in self.attempt("Acme", "asset issue", **issue).data
-        self.run("CSD", "party accredit", by="CSD", issuer="Acme", until_ms="365d")
+        self.run("CSD", "party accredit", by="CSD", issuer="Acme", until="365d")
         description |= {"nature": "native", "currency": "EUR", "issue_size": quantity, "governing_law": "Germany"}
-        self.propose("asset describe", by="CSD", asset=asset, issue_day=self.day(0), **description)
+        self.propose("asset describe", by="CSD", asset=asset, issue_date=self.day(0), **description)
         self.run("CSD", "asset set-status", by="CSD", asset=asset, status="active")
         self.run("Acme", "asset issue", **issue)
 
     def offer(self, asset: str, quantity: int, price: int) -> None:
         terms = {"security": asset, "quantity": quantity, "price": price, "money": CASH, "registration": "P-1"}
-        self.run("Acme", "company offering open", by="Acme", closes_ms=f"{self.day(1)}T11:59Z", **terms)
+        self.run("Acme", "company offering open", by="Acme", closes=f"{self.day(1)}T11:59Z", **terms)
 
     def subscribe(self, who: str, quantity: int) -> None:
         self.run(who, "company offering subscribe", who, self.await_task(who, "subscribe")["reference"], quantity)

@@ -63,17 +63,26 @@ class Market:
         )
 
     def draft(self, names: list[str], *more: object) -> None:
-        ok("genesis", "draft", self.founding, *(self.home / name / "card.toml" for name in names), "--name", "m", *more)
+        ok(
+            "network",
+            "genesis",
+            "draft",
+            self.founding,
+            *(self.home / name / "card.toml" for name in names),
+            "--name",
+            "m",
+            *more,
+        )
 
     def sign(self, name: str, file: Path | None = None) -> Path:
         file, out = file or self.founding, self.home / f"{name}.signature"
         is_older = FoundingFile.load(file).rules < NEWEST_RULES
-        self.at(name, "genesis", "sign", file, "--out", out, *["--accept-risk"] * is_older)
+        self.at(name, "network", "genesis", "sign", file, "--out", out, *["--accept-risk"] * is_older)
         return out
 
     def found(self, names: list[str], *more: object) -> None:
         self.draft(names, *more)
-        ok("genesis", "assemble", self.founding, *map(self.sign, names), "--out", self.network)
+        ok("network", "genesis", "assemble", self.founding, *map(self.sign, names), "--out", self.network)
         for name in names:
             assert self.at(name, "node", "join", self.network)["proposal"] is None
 
@@ -130,9 +139,9 @@ def get(market: Market, who: str, path: str, method: str = "GET") -> tuple[int, 
 
 def issue_cash(market: Market) -> None:
     market.at(
-        "A", "market", "define", "--asset", CASH, "--kind", "money", "--decimals", 0, "--issuer", "A", "--name", "e"
+        "A", "asset", "define", "--asset", CASH, "--kind", "money", "--decimals", 0, "--issuer", "A", "--name", "e"
     )
-    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 100)
+    market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 100)
 
 
 def pay(market: Market, directory: str, giver: str, taker: str, amount: int) -> None:
@@ -141,8 +150,8 @@ def pay(market: Market, directory: str, giver: str, taker: str, amount: int) -> 
 
 def vote_in(market: Market, who: str, voters: str) -> None:
     file = market.home / who / "admission.toml"
-    number = market.at(voters[0], "proposal", "make", file, "--by", voters[0])["number"]
+    number = market.at(voters[0], "network", "proposal", "make", file, "--by", voters[0])["number"]
     for voter in voters:
-        wait_until(lambda: market.tried(voter, "proposal", "show", number).code == 0)  # noqa: B023
-        market.at(voter, "proposal", "vote", number, "yes", "--by", voter)
-    market.at(voters[0], "proposal", "show", number, "--wait")
+        wait_until(lambda: market.tried(voter, "network", "proposal", "show", number).code == 0)  # noqa: B023
+        market.at(voter, "network", "proposal", "vote", number, "yes", "--by", voter)
+    market.at(voters[0], "network", "proposal", "show", number, "--wait")

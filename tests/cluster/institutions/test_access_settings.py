@@ -140,7 +140,9 @@ def test_nobody_signs_an_unsafe_setting_by_omission(market: Market, name: str) -
     market.draft(["A"], *(["--access", "open"] if name == "rules" else []))
     lines = market.founding.read_text().splitlines()
     market.founding.write_text("\n".join(line for line in lines if not line.startswith(f"{name} =")))
-    done = market.tried("A", "genesis", "sign", market.founding, "--out", out := market.home / "A.signature", "--json")
+    done = market.tried(
+        "A", "network", "genesis", "sign", market.founding, "--out", out := market.home / "A.signature", "--json"
+    )
     assert (done.values["code"], out.exists()) == ("setting_missing", False)
     assert next(line for line in lines if line.startswith(f"{name} =")) in done.values["hint"]
 

@@ -27,7 +27,7 @@ def start_busy(market: Market) -> Path:
     market.start("A", "B")
     assert [market.healthy(name)["state"] for name in "AB"]
     issue_cash(market)
-    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 2 * PAYMENTS)
+    market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 2 * PAYMENTS)
     pay_many(market)
     [file] = wait_until(lambda: list_batch_files(market.folder("B")))
     return file

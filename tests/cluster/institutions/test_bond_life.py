@@ -18,7 +18,7 @@ COUPON = 14
 def test_a_bond_is_subscribed_pays_two_coupons_and_is_redeemed(tmp_path, monkeypatch) -> None:
     with founded_network(tmp_path, monkeypatch) as network:
         day = network.day
-        network.list_security(BOND, "Acme 6 % note", 60, cfi="DBFUFR", ticker="ACME6", maturity_day=day(170))
+        network.list_security(BOND, "Acme 6 % note", 60, cfi="DBFUFR", ticker="ACME6", maturity_date=day(170))
         terms = {
             "contractType": "PAM",
             "contractRole": "RPA",

@@ -95,7 +95,7 @@ def test_a_validator_survives_a_drill_a_full_disk_and_a_lost_disk_under_trading(
         start_voting(market, disk, "D", metrics)
         market.healthy("A")
         issue_cash(market)
-        market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 10**6)
+        market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 10**6)
 
         with paying(market) as payments:
             wait_until(lambda: metric(metrics, "index_height") > 25)
@@ -138,7 +138,7 @@ def test_a_pruning_node_frees_a_full_disk_at_its_start_and_keeps_its_reserve(mar
     market.healthy("A")
     issue_cash(market)
     for _ in range(4):
-        market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
+        market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
     market.stop("A")
     market.set("A", keep_blocks=2)
     with own_disk(market.home / "disk", 100) as disk:
@@ -159,7 +159,7 @@ def make_snapshots(market):
     market.healthy("A")
     issue_cash(market)
     for _ in range(4):
-        market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
+        market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
     market.stop("A")
 
 

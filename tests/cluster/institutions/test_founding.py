@@ -36,7 +36,7 @@ def refusal(*arguments: object) -> dict[str, str]:
 
 
 def test_a_genesis_needs_every_signature_and_holds_no_secret(drafted: Market) -> None:
-    assemble = ("genesis", "assemble", drafted.founding, "--out", drafted.network)
+    assemble = ("network", "genesis", "assemble", drafted.founding, "--out", drafted.network)
     signatures = [drafted.sign(name) for name in NAMES]
     assert refusal(*assemble, *signatures[:2])["what"] == "signatures are missing from 1 of 3 founders: 中央结算"
     assert not drafted.network.exists()
@@ -58,20 +58,20 @@ def test_founders_who_disagree_are_named_with_what_they_changed(drafted: Market)
     text = drafted.founding.read_text("utf-8")
     other.write_text(text.replace("epoch_blocks = 20", "epoch_blocks = 21").replace("frankfurt", "paris"), "utf-8")
     signatures = [drafted.sign(NAMES[0]), drafted.sign(NAMES[1], other), drafted.sign(NAMES[2])]
-    told = refusal("genesis", "assemble", drafted.founding, *signatures, "--out", drafted.network)
+    told = refusal("network", "genesis", "assemble", drafted.founding, *signatures, "--out", drafted.network)
     assert told["why"] == (
         'Bank "B" signed a file in which epoch_blocks is 21, not 20; Alpha\'s region is "paris", not "frankfurt"'
     )
-    assert drafted.tried("Alpha", "genesis", "sign", other, "--json").values["code"] == "card_differs"
+    assert drafted.tried("Alpha", "network", "genesis", "sign", other, "--json").values["code"] == "card_differs"
     # Its signatures do not count for the text of the others.
     canonical = FoundingFile.load(drafted.founding).text
     signatures[1].write_text(json.dumps(json.loads(signatures[1].read_text()) | {"founding": canonical}))
-    told = refusal("genesis", "assemble", drafted.founding, *signatures, "--out", drafted.network)
+    told = refusal("network", "genesis", "assemble", drafted.founding, *signatures, "--out", drafted.network)
     assert told["what"] == 'the signature of Bank "B" is not valid'
 
 
 def test_whoever_joins_checks_the_network_file(drafted: Market) -> None:
-    ok("genesis", "assemble", drafted.founding, *map(drafted.sign, NAMES), "--out", drafted.network)
+    ok("network", "genesis", "assemble", drafted.founding, *map(drafted.sign, NAMES), "--out", drafted.network)
     join = ("node", "join", drafted.network, "-d", drafted.home / "Alpha")
     assert refusal(*join, "--genesis-hash", "00" * 32)["code"] == "wrong_network"
     good = NetworkFile.load(drafted.network)
@@ -105,7 +105,7 @@ def test_bad_founding_files_are_refused_by_field(drafted: Market) -> None:
         (alpha.member_key, "12", "the member_key of Alpha is not a valid key"),
     ):
         drafted.founding.write_text(text.replace(old, new), "utf-8")
-        done = p2pledger("genesis", "show", drafted.founding)
+        done = p2pledger("network", "genesis", "show", drafted.founding)
         assert (done.code, said in done.talk, "founding.toml" in done.talk) == (3, True, True), done.talk
 
 
@@ -140,7 +140,7 @@ def test_thirty_banks_from_one_file_take_turns_and_need_21(market: Market, monke
     cards = [InstitutionCard(f"bank-{at}", roles=("bank",), address=f"bank-{at}.example:7400") for at in range(30)]
     banks = [Institution.make(market.home / card.name, card) for card in cards]
     (listed := market.home / "banks.toml").write_text("".join(bank.card.toml() for bank in banks))
-    assert ok("genesis", "draft", market.founding, listed, "--name", "thirty")["quorum"] == 21
+    assert ok("network", "genesis", "draft", market.founding, listed, "--name", "thirty")["quorum"] == 21
     founding = FoundingFile.load(market.founding)
     assert (
         len(

@@ -95,7 +95,7 @@ def files(tmp_path_factory):
         market.healthy("A")
         issue_cash(market)
         for _ in range(4):
-            market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
+            market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
         wait_until(lambda: market.tried("A", "holdings", "A", "--at", 9).code == 0)
         market.stop("A")
         Path("passphrase").write_text(PASSPHRASE)
@@ -169,4 +169,4 @@ def test_commands_beside_a_running_node_can_be_repeated(market, interrupt, numbe
                     ok("node", "drill", "new")
             assert names_in(out) <= {"new"}
     assert not [name for name in names_in(market.home / "A/keys") if name.endswith((".partial", ".next"))]
-    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
+    market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 1)

@@ -33,9 +33,9 @@ def asked(market: Market, file: str = "admission.toml") -> list[str]:
 
 
 def carry(market: Market, file: Path, *options: str) -> None:
-    number = market.at("A", "proposal", "make", file, "--by", "A", *options)["number"]
-    market.at("A", "proposal", "vote", number, "yes", "--by", "A", *options)
-    market.at("A", "proposal", "show", number, "--wait", "--timeout", PATIENCE_S)
+    number = market.at("A", "network", "proposal", "make", file, "--by", "A", *options)["number"]
+    market.at("A", "network", "proposal", "vote", number, "yes", "--by", "A", *options)
+    market.at("A", "network", "proposal", "show", number, "--wait", "--timeout", PATIENCE_S)
 
 
 def written(market: Market, *changes: str) -> Path:
@@ -79,7 +79,10 @@ def test_a_register_does_not_spoil_the_admission_under_older_rules(market: Marke
     market.init("A", "--role", "depository")
     market.draft(["A"], "--access", "open", "--set", "voted_powers=0", "--set", "retention_days=0")
     market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 4"))
-    assert p2pledger("genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).code == 0
+    assert (
+        p2pledger("network", "genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).code
+        == 0
+    )
     assert "needs rules version 5" in joined(market, "--kind", "client", "--role", "bank", "--register", "LATE").talk
     assert (asked(market), asked(market, "registers.toml")) == (["admit_member"], ["open_register"])
 
@@ -92,8 +95,13 @@ def test_options_without_effect_are_named(market: Market) -> None:
         ("B", f"node join {market.network} --keep 5", 0, "--keep has no effect"),
         ("C", "node init C --kind reader --register X", 2, "cannot keep a register"),
         ("D", "cluster up --no-explorer --set delegates=3", 2, "delegates has no effect under simplex"),
-        ("A", f"proposal make --set least_fee=0 --by A --simulate --draft {draft}", 2, "exclude each other"),
-        ("", f"genesis draft {draft} {card} --name m --set slot_ms=7", 0, "slot_ms has no effect under simplex"),
+        ("A", f"network proposal make --set least_fee=0 --by A --simulate --draft {draft}", 2, "exclude each other"),
+        (
+            "",
+            f"network genesis draft {draft} {card} --name m --set slot_ms=7",
+            0,
+            "slot_ms has no effect under simplex",
+        ),
     ):
         done = market.tried(who, *command.split()) if who else p2pledger(*command.split())
         assert (done.code, said in done.talk) == (code, True), done.talk
@@ -111,35 +119,35 @@ def test_a_late_depository_keeps_a_register_pays_fees_and_succeeds_a_keeper(mark
     market.healthy("A")
     joined(market, "--kind", "client", "--role", "depository", "--register", "LATE")
     carry(market, market.home / "B/admission.toml")
-    define = ("market", "define", "--kind", "security", "--decimals", 0, "--issuer", "B", "--name", "Bond", "--asset")
+    define = ("asset", "define", "--kind", "security", "--decimals", 0, "--issuer", "B", "--name", "Bond", "--asset")
     market.at("B", *define, BOND)
     market.at("B", "tx", "finality", BOND, 2)
 
     # A party of its own trades by name, although its key opens no session.
     key = p2pledger("keys", "new", market.home / "B/keys/Alder.json", "--json").values["public_key"]
-    opened = market.tried("B", "market", "open", "--opener", "B", "--policy", f"1 of {key}").data
+    opened = market.tried("B", "account", "open", "--opener", "B", "--policy", f"1 of {key}").data
     party = ("--party", opened.split("made")[1].split()[0], "--name", "Alder", "--country", "DE", "--roles", "investor")
-    market.at("B", "market", "register-party", "--sponsor", "B", *party)
-    market.at("B", "market", "issue", "--asset", BOND, "--target", "Alder", "--amount", 9)
+    market.at("B", "party", "register", "--sponsor", "B", *party)
+    market.at("B", "asset", "issue", "--asset", BOND, "--target", "Alder", "--amount", 9)
     market.at("B", "tx", "transfer", "Alder", "B", BOND, 4)
     assert [line["free"] for line in market.at("B", "holdings", "Alder")["holdings"]] == [5]
 
     grants = [f'do = "issue_native_money", account = "{name}", amount = 500' for name in "AB"]
     fees = written(market, *grants, 'do = "set_parameter", name = "least_fee", value = 2')
-    refused = market.tried("A", "proposal", "make", fees, "--by", "A", "--json").values
+    refused = market.tried("A", "network", "proposal", "make", fees, "--by", "A", "--json").values
     assert (refused["code"], refused["what"][-3:]) == ("risk_not_accepted", ": K")
     carry(market, fees, "--accept-risk")
     market.at("B", "tx", "pay", "B", "node A", 10)
-    assert market.at("A", "stake", "show")["free"] == {"A": 500, "B": 488, "node A": 12}
+    assert market.at("A", "network", "stake", "show")["free"] == {"A": 500, "B": 488, "node A": 12}
 
     expel = 'do = "expel_member", member = "K"'
-    simulated = market.tried("A", "proposal", "make", written(market, expel), "--by", "A", "--simulate")
+    simulated = market.tried("A", "network", "proposal", "make", written(market, expel), "--by", "A", "--simulate")
     assert "K keeps a register" in simulated.talk
     carry(market, written(market, expel, 'do = "name_successor", member = "K", successor = "B"'))
     market.at("B", *define, "DE0001102580@OLD")
-    market.at("B", "readers", "close")
+    market.at("B", "network", "readers", "close")
     assert 0 < market.at("B", "holdings", "B")["native_money"]["free"] <= 488 - 2
-    assert market.at("A", "rulebook")["rules"]["network"]["reading"] == {"value": "closed"}
+    assert market.at("A", "network", "rulebook")["rules"]["network"]["reading"] == {"value": "closed"}
 
 
 @pytest.mark.slow
@@ -151,12 +159,12 @@ def test_a_late_producer_is_known_by_name_under_pos(market: Market) -> None:
     carry(market, market.home / "B/admission.toml")
     market.start("B")
     market.healthy("B")
-    market.at("A", "stake", "add", "A", 20_000_000, "B")
+    market.at("A", "network", "stake", "add", "A", 20_000_000, "B")
     with sync.connect(market.home / "A") as ledger:
         assert ledger.do("stake", account="A", amount=1_000_000, key="B").code == 0
-    assert sorted(line["node"] for line in market.at("A", "stake", "show")["stakes"]) == ["A", "B", "B"]
+    assert sorted(line["node"] for line in market.at("A", "network", "stake", "show")["stakes"]) == ["A", "B", "B"]
     for _ in range(50):
         height = market.at("A", "tx", "pay", "A", "B", 1)["height"]
-        if market.at("A", "block", "show", height)["proposer"] == "B":
+        if market.at("A", "network", "block", "show", height)["proposer"] == "B":
             return
     pytest.fail("B has made no block")

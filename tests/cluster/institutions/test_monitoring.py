@@ -67,7 +67,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
                 probed = [get(market, "A", path)[0] for path in ("/live", "/ready")]
                 status, doctor = (
                     market.tried("A", "node", "status", "--no-compare"),
-                    market.tried("A", "doctor", "--json"),
+                    market.tried("A", "node", "doctor", "--json"),
                 )
                 wait_until(lambda: json.loads(web.ask("/health")[1])["state"], lambda state: state == "connecting")
                 assert web.ask("/health")[0].status == 503
@@ -103,7 +103,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
     assert market.healthy("A")["unheard"] == []
     market.at(
         "A",
-        "market",
+        "asset",
         "define",
         "--asset",
         "EUR@CSD",
@@ -116,14 +116,14 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
         "--name",
         "x",
     )
-    attendance = market.at("A", "validators", "attendance")["validators"]
+    attendance = market.at("A", "network", "validators", "attendance")["validators"]
     assert [line["name"] for line in attendance] == ["A", "B"]
     assert [line["passed"] for line in attendance] == [0, 0]
     assert sum(line["proposed"] for line in attendance) > 0 == sum(line["missed"] for line in attendance)
 
     market.stop("A")
     record_stop(market.folder("A"), "finality_violated", "two final blocks")
-    assert "two final blocks" in check_of(market.tried("A", "doctor", "--json").data, "safety stop")["found"]
+    assert "two final blocks" in check_of(market.tried("A", "node", "doctor", "--json").data, "safety stop")["found"]
     assert "clear-stop" in market.tried("A", "node", "status", "--json").values["hint"]
 
     def is_reported() -> bool:

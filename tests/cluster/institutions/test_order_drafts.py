@@ -44,7 +44,7 @@ def test_a_client_cannot_read_the_posted_order_against_it(closed: Market, tmp_pa
 
     def blocks(reader):
         heights = (tasks["height"] - 1, tasks["height"])
-        return "".join(closed.tried(reader, "block", "show", height, "--json").data for height in heights)
+        return "".join(closed.tried(reader, "network", "block", "show", height, "--json").data for height in heights)
 
     assert ("draft" in blocks("Court"), "draft" in blocks("Birch")) == (True, False)
     with served(closed.folder("A")) as web:
@@ -67,7 +67,7 @@ def test_a_client_cannot_read_the_posted_order_against_it(closed: Market, tmp_pa
         ((*FREEZE, "--party", "A"), "A runs or ran a node"),
         ((*FREEZE, "--account", "Audit"), "Audit is a regulator or an auditor"),
         ((*FREEZE, "--asset", CASH), "names no party"),
-        (("account", "orders", "stop-market", *REGULATORS, "--expires-ms", "1h"), "names no party"),
+        (("account", "orders", "stop-market", *REGULATORS, "--expires", "1h"), "names no party"),
     ],
 )
 def test_an_order_that_its_target_can_read_needs_confirmation(closed: Market, tmp_path, order, reason) -> None:

@@ -71,9 +71,9 @@ def trading(market):
                 trades.append(ledger.trade("A", "B", BOND, 1, price=f"1 {CASH}"))
 
     terms = "--kind", "security", "--decimals", 0, "--issuer", "A", "--name", "b"
-    market.at("A", "market", "define", "--asset", BOND, *terms)
+    market.at("A", "asset", "define", "--asset", BOND, *terms)
     for asset, target in (BOND, "A"), (CASH, "B"):
-        market.at("A", "market", "issue", "--asset", asset, "--target", target, "--amount", 10**6)
+        market.at("A", "asset", "issue", "--asset", asset, "--target", target, "--amount", 10**6)
     stopping, trades = threading.Event(), []
     with ThreadPoolExecutor(1) as pool:
         trader = pool.submit(trade)
@@ -196,7 +196,7 @@ def test_a_validator_recovers_while_the_market_is_stopped(market):
         market.healthy(name)
     issue_cash(market)
     shutil.copy(market.home / "C/keys/C.json", market.home / "B/keys")
-    market.at("B", "account", "orders", "stop-market", "--authority", "B", "--approver", "C", "--expires-ms", "4h")
+    market.at("B", "account", "orders", "stop-market", "--authority", "B", "--approver", "C", "--expires", "4h")
     lose(market, "D")
     market.start("D", verb="recover")
     assert market.healthy("D")["state"] == "voting"  # This begins to wait while the node has no key.
@@ -293,7 +293,7 @@ def test_a_sole_validator_follows_the_printed_restart(market, monkeypatch):
     monkeypatch.chdir(market.home)
     start(market, "A", "--set", "epoch_blocks=4")
     for _ in range(4):
-        market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
+        market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
     market.at("A", "node", "backup", "a.backup")
     lose(market, "A")
     advice = market.tried("new", "node", "restore", "a.backup", "--member-key", "A/keys/A.json").talk
@@ -309,7 +309,7 @@ def test_a_sole_validator_follows_the_printed_restart(market, monkeypatch):
     market.start("new")
     assert market.healthy("new")["state"] == "voting"
     assert market.at("new", "proof", "light", "header")["epoch"] > 1  # Before any business after the restart.
-    market.at("new", "market", "redeem", "--asset", CASH, "--source", "A", "--amount", 100)
+    market.at("new", "asset", "redeem", "--asset", CASH, "--source", "A", "--amount", 100)
 
 
 def test_a_repeated_retire_key_does_not_cost_a_voting_validator_its_seat(market):

@@ -120,8 +120,8 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
         market.healthy(name)
     for asset, kind, holder in ((CASH, "money", "Beta"), (BOND, "security", "Alpha")):
         define = "--asset", asset, "--kind", kind, "--decimals", 0, "--issuer", "Alpha", "--name", "x"
-        market.at("Alpha", "market", "define", *define)
-        market.at("Alpha", "market", "issue", "--asset", asset, "--target", holder, "--amount", 100_000)
+        market.at("Alpha", "asset", "define", *define)
+        market.at("Alpha", "asset", "issue", "--asset", asset, "--target", holder, "--amount", 100_000)
     for name in VALIDATORS[2:]:
         market.at(name, "node", "backup", f"{name}.backup")
         shutil.copy(home / name / "keys" / f"{name}.json", home)
@@ -134,7 +134,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
         for load in loads:
             load.start()
         wait_until(lambda: all(len(load.final) >= 5 for load in loads))
-        market.at("Alpha", "light", "header")
+        market.at("Alpha", "proof", "light", "header")
     finally:
         for load in loads:
             load.stopping.set()
@@ -145,7 +145,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
             load.join(PATIENCE_S)
     shutil.rmtree(home / "Gamma")
     (home / "Delta").rename(home / "Lost")
-    assert "Stop the node first" in market.tried("Alpha", "restart", "report", "early", "--yes").talk
+    assert "Stop the node first" in market.tried("Alpha", "network", "restart", "report", "early", "--yes").talk
     market.stop("Alpha")
     market.stop("Beta")
 
@@ -153,24 +153,36 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
         market.start("Beta")
         assert market.nodes["Beta"].wait(PATIENCE_S) == 3
         assert "has left its chain for a restart" in market.said("Beta")
-        assert "--genesis-hash" in market.tried("Client", "restart", "accept", "signed.restart").talk
-        assert "has left its chain" in market.tried("Beta", "doctor").data
-        unsigned = market.tried("Beta", "restart", "accept", "draft.restart").talk
+        assert "--genesis-hash" in market.tried("Client", "network", "restart", "accept", "signed.restart").talk
+        assert "has left its chain" in market.tried("Beta", "node", "doctor").data
+        unsigned = market.tried("Beta", "network", "restart", "accept", "draft.restart").talk
         assert "0 of 5 members" in unsigned
         assert "not signed: Alpha, Beta, Client, Delta, Gamma" in unsigned
         cards = (f"--validator={card}" for card in ("Alpha.toml", "Gamma.toml", home / "Lost" / "card.toml"))
-        careless = "restart", "propose", "careless.restart", "Alpha.report", "Beta.report", *cards, "--accept-risk"
+        careless = (
+            "network",
+            "restart",
+            "propose",
+            "careless.restart",
+            "Alpha.report",
+            "Beta.report",
+            *cards,
+            "--accept-risk",
+        )
         assert "the node of Beta, which would lose its seat" in market.tried("Alpha", *careless).talk
-        careless_hash = market.at("Delta", "restart", "show", "careless.restart")["genesis_hash"]
-        signing = "restart", "sign", "careless.restart", "--out", "careless", "--genesis-hash", careless_hash
+        careless_hash = market.at("Delta", "network", "restart", "show", "careless.restart")["genesis_hash"]
+        signing = "network", "restart", "sign", "careless.restart", "--out", "careless", "--genesis-hash", careless_hash
         assert "the restart seats Delta with the key" in market.tried("Delta", *signing).talk
         assert (
-            genesis_hash in market.tried("Beta", "restart", "accept", "signed.restart", "--genesis-hash", "0" * 64).talk
+            genesis_hash
+            in market.tried("Beta", "network", "restart", "accept", "signed.restart", "--genesis-hash", "0" * 64).talk
         )
-        lossy = "restart", "propose", "lossy.restart", "Alpha.report", "--validator", "cards.toml"
+        lossy = "network", "restart", "propose", "lossy.restart", "Alpha.report", "--validator", "cards.toml"
         assert "may be lost" in market.tried("Alpha", *lossy).talk
         market.at("Alpha", *lossy, "--accept-risk")
-        second = market.tried("Alpha", "restart", "sign", "lossy.restart", "--out", "second", "--accept-risk")
+        second = market.tried(
+            "Alpha", "network", "restart", "sign", "lossy.restart", "--out", "second", "--accept-risk"
+        )
         assert "has signed another restart" in second.talk
 
     unaware = shutil.copytree(home / "Client", home / "Unaware")
@@ -185,17 +197,17 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
 
     # Whoever has not accepted is refused, also a lost machine that comes back.
     market.start("Lost")
-    alpha = market.at("Alpha", "restart", "show", "signed.restart")["validators"][0]
-    light = "light", "header", "--node", alpha["address"], "--key", home / "Client" / "keys" / "Client.json"
+    alpha = market.at("Alpha", "network", "restart", "show", "signed.restart")["validators"][0]
+    light = "proof", "light", "header", "--node", alpha["address"], "--key", home / "Client" / "keys" / "Client.json"
     assert "accepted a restart" in market.tried("Client", *light, "--genesis", "old.bin", "--state", "old.state").talk
     assert ok(*light, "--genesis", "genesis.bin")["validators"]
     wait_until(lambda: (market.folder("Lost") / "node.log").read_text(), lambda text: "wrong_genesis" in text)
     market.stop("Lost")
 
     # Proofs from the genesis, across the restart.
-    last = market.at("Alpha", "restart", "show", "signed.restart")["last_height"]
+    last = market.at("Alpha", "network", "restart", "show", "signed.restart")["last_height"]
     for height in (1, last, last + 1, last + 2):
-        market.at("Beta", "certificate", "--height", height, "--out", file := f"{height}.final")
+        market.at("Beta", "proof", "certificate", "--height", height, "--out", file := f"{height}.final")
         assert ok("verify", "--certificate", file, "--genesis-hash", genesis_hash)["ok"]
     market.at("Alpha", "proof", "holdings", "Alpha", BOND, "--out", "after.proof")
     assert market.at("Client", "proof", "verify", "after.proof")["genesis_known"]
@@ -248,7 +260,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
 def test_other_engines_are_refused(market: Market) -> None:
     market.init("Alpha", *KEEPER)
     market.found(["Alpha"], "--engine", "poa")
-    done = market.tried("Alpha", "restart", "report", market.home / "report", "--yes")
+    done = market.tried("Alpha", "network", "restart", "report", market.home / "report", "--yes")
     assert (done.code, "a network under poa cannot be restarted" in done.talk) == (2, True)
 
 
@@ -257,7 +269,7 @@ def test_a_founder_does_not_accept_a_restart_that_came_with_the_network_file(mar
     market.init("Alpha", *KEEPER)
     market.init("Client", "--kind", "client", "--role", "broker")
     market.draft(names := ["Alpha", "Client"])
-    ok("genesis", "assemble", market.founding, *map(market.sign, names), "--out", market.network)
+    ok("network", "genesis", "assemble", market.founding, *map(market.sign, names), "--out", market.network)
     network = NetworkFile.load(market.network)
     genesis, seats = network.genesis, [Validator(Keypair.from_seed(bytes(32)).public_key, 1, "Alpha")]
     outcome = replay(genesis, EmptyArchive(), Recovery())[0].root.outcome

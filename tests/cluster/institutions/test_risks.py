@@ -14,10 +14,12 @@ from tests.polling import wait_until
 )
 def test_a_genesis_that_could_halt_needs_confirmation(market: Market, setting: str) -> None:
     market.init("A", "--role", "bank")
-    asked = p2pledger("genesis", "draft", market.founding, market.home / "A/card.toml", "--name", "m", "--set", setting)
+    asked = p2pledger(
+        "network", "genesis", "draft", market.founding, market.home / "A/card.toml", "--name", "m", "--set", setting
+    )
     assert (asked.code, "--accept-risk" in asked.talk, market.founding.exists()) == (2, True, False)
     market.draft(["A"], "--set", setting, "--accept-risk")
-    sign = ("genesis", "sign", market.founding, "--out", market.home / "A.signature")
+    sign = ("network", "genesis", "sign", market.founding, "--out", market.home / "A.signature")
     assert market.tried("A", *sign).code == 2
     assert "warning" in market.tried("A", *sign, "--accept-risk").talk
 
@@ -26,8 +28,8 @@ def test_signing_older_rules_needs_confirmation(market: Market) -> None:
     market.init("A", "--role", "bank")
     market.draft(["A"], "--access", "open")
     market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 8"))
-    assert "warning: rules version 8 has faults" in p2pledger("genesis", "show", market.founding).talk
-    sign = ("genesis", "sign", market.founding, "--out", out := market.home / "A.signature")
+    assert "warning: rules version 8 has faults" in p2pledger("network", "genesis", "show", market.founding).talk
+    sign = ("network", "genesis", "sign", market.founding, "--out", out := market.home / "A.signature")
     assert (market.tried("A", *sign, "--json").values["code"], out.exists()) == ("risk_not_accepted", False)
     assert (market.tried("A", *sign, "--accept-risk").code, out.exists()) == (0, True)
 
@@ -44,7 +46,7 @@ def test_a_pos_draft_limits_the_coin_age_that_a_minority_can_hoard(market: Marke
     market.draft(["A"], "--engine", "pos")
     parameters = FoundingFile.load(market.founding).genesis.parameters
     assert parameters.coin_age_cap == parameters.finality_depth == 30
-    shown = p2pledger("genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).data
+    shown = p2pledger("network", "genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).data
     assert "30 blocks deep, even without a quorum" in shown
 
 
@@ -59,20 +61,23 @@ def test_a_change_of_seats_asks_while_a_needed_validator_is_down(market: Market,
 
     def proposed(change: str, *options: str):
         (file := market.home / "change.toml").write_text(f'title = "t"\n[[change]]\n{change}')
-        return market.tried("A", "proposal", "make", file, "--by", "A", *options)
+        return market.tried("A", "network", "proposal", "make", file, "--by", "A", *options)
 
     def voted(by: str, choice: str, *options: str):
         wait_until(
-            lambda: market.tried(by, "proposal", "show", 1, "--json").data.count('"ranking": null'),
+            lambda: market.tried(by, "network", "proposal", "show", 1, "--json").data.count('"ranking": null'),
             lambda count: count == 4 - cast,
         )
-        return market.tried(by, "proposal", "vote", 1, choice, "--by", by, *options)
+        return market.tried(by, "network", "proposal", "vote", 1, choice, "--by", by, *options)
 
     leaving = 'do = "unseat_validator"\nname = "C"'
     for asked, reason in (
         (proposed(leaving), "D does not answer"),
         (proposed('do = "expel_member"\nmember = "C"'), "D does not answer"),
-        (market.tried("A", "validators", "propose", market.home / "v.json", "--weight", "D=2"), "D does not answer"),
+        (
+            market.tried("A", "network", "validators", "propose", market.home / "v.json", "--weight", "D=2"),
+            "D does not answer",
+        ),
     ):
         assert (asked.code, "would halt" in asked.talk, reason in asked.talk) == (2, True, True), asked.talk
     assert proposed(leaving, "--accept-risk").code == 0
@@ -80,9 +85,9 @@ def test_a_change_of_seats_asks_while_a_needed_validator_is_down(market: Market,
         assert voted(by, "yes").code == (2 if by == "C" else 0), "only the deciding vote asks"
     assert voted("C", "no").code == 0
     change = market.home / "e.json"
-    assert "warning" in market.tried("A", "validators", "propose", change, "--add", f"E={'8a' * 32}").talk
-    market.at("A", "validators", "approve", change, "A")
-    asked = market.tried("A", "validators", "submit", change)
+    assert "warning" in market.tried("A", "network", "validators", "propose", change, "--add", f"E={'8a' * 32}").talk
+    market.at("A", "network", "validators", "approve", change, "A")
+    asked = market.tried("A", "network", "validators", "submit", change)
     assert (asked.code, "no node with the new key of E" in asked.talk) == (2, True), asked.talk
     harmless = proposed('do = "unseat_validator"\nname = "D"')
     assert (harmless.code, "warning" in harmless.talk) == (0, False)

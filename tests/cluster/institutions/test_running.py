@@ -76,7 +76,7 @@ def test_a_validator_joins_and_another_is_restored_with_a_new_key(market: Market
     # Nobody told D and the new C of each other, and no node was restarted.
     wait_until(lambda: market.healthy("C2")["unheard"], lambda found: found == [])
     wait_until(lambda: [peer["root"] for peer in market.healthy("C2")["peers"]], lambda found: found == ["same"] * 3)
-    seats = json.dumps(market.at("D", "validators", "show"))
+    seats = json.dumps(market.at("D", "network", "validators", "show"))
     assert (restored["node_key"] in seats, old_key in seats) == (True, False)
 
     # And from here on none without the new key. B's commands go to the others.
@@ -98,7 +98,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     market.start("A", "B")
     market.healthy("A")
     issue_cash(market)
-    market.at("A", "readers", "close")
+    market.at("A", "network", "readers", "close")
     vote_in(market, "B", "A")
     market.healthy("B")
     (market.home / "A" / "admission.toml").write_text('title = "t"\n[[change]]\ndo = "unseat_validator"\nname = "A"')
@@ -122,7 +122,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     assert [market.healthy(name)["state"] for name in "RS"] == ["following"] * 2
     assert "state_synced" in market.said("S")
     pay(market, "A", "A", "R", 3)
-    assert market.at("B", "block", "show", market.healthy("B")["height"])["proposer"] == "B"
+    assert market.at("B", "network", "block", "show", market.healthy("B")["height"])["proposer"] == "B"
     pay(market, "R", "R", "B", 1)  # Its own node takes nothing, so this goes to B.
     assert "does not accept transactions" in market.tried("R", "tx", "transfer", "R", "B", CASH, 1, "--node", "R").talk
     with sync.connect(market.home / "S") as ledger:
@@ -184,7 +184,7 @@ def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market:
     institution = Institution.load(market.home / name)
     genesis, place = institution.network().genesis, institution.local_endpoint()
     snapshots = Snapshots(market.folder(name) / "snapshots", network_id=genesis.network_id)
-    last = market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)["height"] + 1
+    last = market.at("A", "asset", "issue", "--asset", CASH, "--target", "A", "--amount", 1)["height"] + 1
     wait_until(lambda: market.healthy(name)["height"] == last and snapshots.heights()[:1] == [last])
 
     with socket.create_connection(host_and_port(market.set(name)["metrics"])) as rude:
@@ -232,7 +232,7 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     market.start("copy")
     assert market.healthy("copy")["state"] == "voting"
     assert market.tried("copy", "node", "rekey", "--yes", "--json").values["code"] == "directory_in_use"
-    market.at("copy", "readers", "close")
+    market.at("copy", "network", "readers", "close")
 
     async def crowd(left: int) -> None:
         async with p2pledger.connect(market.home / "copy"):

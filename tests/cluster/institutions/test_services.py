@@ -156,7 +156,7 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
         return {service for service, address in services.addresses.items() if address in instances}
 
     services.await_state("voting", "node")
-    market.at("A", "market", "define", *shlex.split("--asset EUR@CSD --kind money --decimals 2 --issuer A --name x"))
+    market.at("A", "asset", "define", *shlex.split("--asset EUR@CSD --kind money --decimals 2 --issuer A --name x"))
     services.await_state("serving", "web", "fix", "relay", "keeper", "export")
     services.await_state("degraded", "mintette")  # No bank has opened a period.
     assert re.search(r"fix_logged_on{.*} 1\n", trio.run(metrics_during_logon, market, services.addresses["fix"]))

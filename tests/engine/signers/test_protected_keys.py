@@ -33,12 +33,12 @@ def test_institutions_without_a_plain_key(tmp_path: Path, monkeypatch: pytest.Mo
         market.found(["A", "B"])
         market.start("A")
         market.healthy("A")
-        market.at("A", "proposal", "make", "--set", "due_per_block=2048", "--title", "More", "--by", "A")
-        market.at("B", "proposal", "vote", 1, "yes", "--by", "A", "--draft", file)
+        market.at("A", "network", "proposal", "make", "--set", "due_per_block=2048", "--title", "More", "--by", "A")
+        market.at("B", "network", "proposal", "vote", 1, "yes", "--by", "A", "--draft", file)
         draft = market.at("B", "draft", "post", file, "--by", "B")["id"]
         assert market.at("A", "draft", "sign", draft, "A")["status"] == "executed"
-        assert "enacted" in market.tried("B", "proposal", "show", 1, "--wait").data
-        refused = market.tried("B", "market", "pay", "--source", "B", "--target", "A", "--amount", 1)
+        assert "enacted" in market.tried("B", "network", "proposal", "show", 1, "--wait").data
+        refused = market.tried("B", "tx", "raw", "pay", "--source", "B", "--target", "A", "--amount", 1)
         assert (refused.code, "operation 9 is not allowed" in refused.talk) == (1, True)
         with sync.connect(tmp_path / "B") as ledger:
             with pytest.raises(SignerFailed):

@@ -25,7 +25,7 @@ from p2pledger.lab.sim.evidence import Violation
     ],
 )
 def test_an_engine_holds_below_its_threshold_and_fails_loudly_above_it(engine, behaviour, result):
-    arguments = ["sim", "attacks", "--engine", engine, "--behaviour", behaviour, "--runs", "1", "--json"]
+    arguments = ["bench", "sim", "attacks", "--engine", engine, "--behaviour", behaviour, "--runs", "1", "--json"]
     done = CliRunner().invoke(app, arguments)
     found = [(each["results"], each["violations"]) for each in json.loads(done.stdout)["attacks"]]
     assert (done.exit_code, found) == (0, [({"held": 1}, []), ({result: 1}, [])])
@@ -35,7 +35,9 @@ def test_an_engine_holds_below_its_threshold_and_fails_loudly_above_it(engine, b
 def test_a_fork_below_the_threshold_is_a_violation(monkeypatch):
     scenario = attacks.scenario_of
     monkeypatch.setattr(attacks, "scenario_of", lambda *arguments: scenario(*arguments[:-1], 2))
-    done = CliRunner().invoke(app, ["sim", "attacks", "--engine", "simplex", "--behaviour", "twins", "--runs", "1"])
+    done = CliRunner().invoke(
+        app, ["bench", "sim", "attacks", "--engine", "simplex", "--behaviour", "twins", "--runs", "1"]
+    )
     assert (done.exit_code, "VIOLATION agreement" in done.output) == (1, True)
 
 
@@ -79,7 +81,7 @@ def test_an_attacker_that_does_nothing_proves_nothing(monkeypatch):
 
 @pytest.mark.parametrize("arguments", [["--engine", "raft"], ["--engine", "simplex", "--behaviour", "selfish"]])
 def test_an_unknown_name_is_refused(arguments):
-    done = CliRunner().invoke(app, ["sim", "attacks", *arguments])
+    done = CliRunner().invoke(app, ["bench", "sim", "attacks", *arguments])
     assert (done.exit_code, arguments[-1] in done.output) == (2, True)
 
 
@@ -87,6 +89,8 @@ def test_an_unknown_name_is_refused(arguments):
 def test_the_attackers_share_of_the_blocks_is_measured():
     silent = attacks.attack("poa", "silent", range(1, 2), is_above=False)
     assert silent.byzantine_blocks == 0 < silent.blocks
-    done = CliRunner().invoke(app, ["sim", "attacks", "--engine", "poa", "--behaviour", "selfish", "--runs", "1"])
+    done = CliRunner().invoke(
+        app, ["bench", "sim", "attacks", "--engine", "poa", "--behaviour", "selfish", "--runs", "1"]
+    )
     below, above = map(int, re.findall(r"made (\d+)% of", done.stdout))
     assert 0 < below < above < 100

@@ -193,7 +193,7 @@ def test_an_engine_that_forgets_its_votes_is_caught() -> None:
 
 @pytest.mark.slow
 def test_the_command_tells_what_it_saw() -> None:
-    done = CliRunner().invoke(app, ["sim", "model", "--condensed", "--json"])
+    done = CliRunner().invoke(app, ["bench", "sim", "model", "--condensed", "--json"])
     told = json.loads(done.stdout)
     assert done.exit_code == 0
     assert (told["schema"], told["nodes"], told["faulty"], told["views"]) == ("p2pledger.sim.model/1", 4, 1, 3)
@@ -205,7 +205,7 @@ def test_the_command_tells_what_it_saw() -> None:
 
 @pytest.mark.slow
 def test_the_command_fails_where_agreement_does() -> None:
-    done = CliRunner().invoke(app, ["sim", "model", "--faulty", "2"])
+    done = CliRunner().invoke(app, ["bench", "sim", "model", "--faulty", "2"])
     assert done.exit_code == 1
     assert "Agreement is broken. A shortest run, 4 honest votes:" in done.stdout
     assert all(f"{name}:" in done.stdout for name in PROPERTIES)
@@ -216,4 +216,4 @@ def test_the_command_fails_where_agreement_does() -> None:
     "arguments", [["--without", "luck"], ["--condensed", "--any-order"], ["--faulty", "3"], ["--views", "0"]]
 )
 def test_the_command_refuses_what_it_cannot_do(arguments: list[str]) -> None:
-    assert CliRunner().invoke(app, ["sim", "model", *arguments]).exit_code == 2
+    assert CliRunner().invoke(app, ["bench", "sim", "model", *arguments]).exit_code == 2

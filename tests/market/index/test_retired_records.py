@@ -82,7 +82,7 @@ def market() -> Iterator[Retired]:
             cluster.advance(timedelta(days=1))
             ledger.transfer("broker-8", "broker-7", CASH, 1).check()
         assert not ledger.market.cancel(by="broker-1", instruction=trade.hex()).ok
-        assert plain.run("readers", "close").code == 0
+        assert plain.run("network", "readers", "close").code == 0
         last = ledger.transfer("broker-8", "broker-7", CASH, 1).height
         list(ledger.events("broker-8", after=last, until=last + 1))  # Until the index has it all.
         yield Retired(plain.directory, plain.first_day, cluster, before, escrow)
@@ -282,7 +282,7 @@ def test_a_message_that_has_retired_is_a_duplicate(market: Retired) -> None:
 def test_the_index_outlives_the_blocks_until_it_is_pruned_itself(market: Retired, monkeypatch) -> None:
     """The last test: it deletes the history."""
     folder, name = folder_of(market.directory, ""), market.cluster.nodes[0]
-    prune = "storage", "prune-index", name, "--keep-days", 1, "--json"
+    prune = "node", "storage", "prune-index", name, "--keep-days", 1, "--json"
     assert market.run(*prune).values["code"] == "directory_in_use"
     for _ in range(2):
         market.cluster.advance(timedelta(days=2))

@@ -14,6 +14,7 @@ from p2pledger.cli.usage import narrowed
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.options import options_for
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.fix.tags import Tag
@@ -85,7 +86,8 @@ class NodeMarket(Market):
     def _run_command(self, firm, operation, fields):
         verb = {"instruct": "enter", "correct_instruction": "correct", "set_hold": "hold"}.get(operation, operation)
         words = ["instruction", verb, f"--directory={self._directories[firm]}"]
-        words += [f"--{name.replace('_', '-')}={value}" for name, value in fields.items()]
+        words += options_for(operation, {name: value for name, value in fields.items() if name != "on"})
+        words += ["--off"] * (fields.get("on") in (False, "off"))
         result = CliRunner().invoke(narrowed(app, words), words, catch_exceptions=False)
         return result.output if result.exit_code else ""
 

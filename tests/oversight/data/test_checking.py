@@ -21,7 +21,7 @@ Rows = list[dict[str, Any]]
 @pytest.fixture
 def export(p2pledger: Command, market: Path, tmp_path: Path) -> Callable[..., Path]:
     def run(*arguments: object) -> Path:
-        done = p2pledger("export", *arguments, "--out", tmp_path, "--directory", market, "--json")
+        done = p2pledger("report", "export", *arguments, "--out", tmp_path, "--directory", market, "--json")
         assert done.code == 0, done.talk
         return Path(done.values["files"][0]["file"])
 
@@ -106,7 +106,9 @@ def test_a_forged_or_unsigned_ledger_proves_nothing(export: Callable[..., Path],
 
 @pytest.mark.slow
 def test_without_votes_it_names_the_block_to_compare(p2pledger: Command, walked: Walked, tmp_path: Path) -> None:
-    p2pledger("export", "ledger", "movements", "--to", 40, "--out", tmp_path, "--directory", walked.config.directory)
+    p2pledger(
+        "report", "export", "ledger", "movements", "--to", 40, "--out", tmp_path, "--directory", walked.config.directory
+    )
     done = p2pledger("verify", "--export", tmp_path)
     assert (done.code, "of height 40 with a node" in done.talk) == (0, True)
 

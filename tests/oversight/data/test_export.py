@@ -28,7 +28,7 @@ PAGE = Path(__file__).parents[3] / "docs/integrating/export-and-sql.md"
 @pytest.fixture
 def run(p2pledger: Command, market: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Command:
     monkeypatch.chdir(tmp_path)
-    return lambda *arguments: p2pledger("export", *arguments, "--directory", market)
+    return lambda *arguments: p2pledger("report", "export", *arguments, "--directory", market)
 
 
 def read(table: str, out: str = "export") -> list[dict[str, Any]]:

@@ -18,7 +18,20 @@ from tests.oversight.data.object_store import SECRET_KEY, WEED, ObjectStore
 
 @contextmanager
 def following(market: Path, out: object, **more: str) -> Iterator[subprocess.Popen]:
-    command = [sys.executable, "-m", "p2pledger", "export", "all", "--follow", "--json", "-d", market, "--out", out]
+    command = [
+        sys.executable,
+        "-m",
+        "p2pledger",
+        "report",
+        "export",
+        "all",
+        "--follow",
+        "--json",
+        "-d",
+        market,
+        "--out",
+        out,
+    ]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(list(map(str, command)), text=True, env=environment(**more), **pipes) as process:
         try:
@@ -45,13 +58,23 @@ def assert_same_rows(one: Path, other: Path, *tables: str) -> None:
 def test_a_signal_stops_it_cleanly_and_its_files_are_proved(p2pledger: Command, market: Path, tmp_path: Path) -> None:
     with following(market, tmp_path / "lake") as process:
         until(process, "written")
-        second = p2pledger("export", "all", "--follow", "-d", market, "--out", tmp_path / "lake", "--json")
+        second = p2pledger("report", "export", "all", "--follow", "-d", market, "--out", tmp_path / "lake", "--json")
         assert (second.code, second.values["code"]) == (2, "other_writer")
         process.send_signal(signal.SIGTERM)
         assert "complete up to height" in process.communicate(timeout=60)[1]
         assert process.returncode == 0
     done = p2pledger(
-        "export", "all", "parties", "--follow", "--once", "--no-hold", "-d", market, "--out", tmp_path / "lake"
+        "report",
+        "export",
+        "all",
+        "parties",
+        "--follow",
+        "--once",
+        "--no-hold",
+        "-d",
+        market,
+        "--out",
+        tmp_path / "lake",
     )
     assert done.code == 0, done.talk
     assert "parties/date=" in done.data
@@ -78,7 +101,7 @@ def test_options_that_do_not_fit_are_refused(
     p2pledger: Command, market: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    done = p2pledger("export", *arguments.split(), "-d", market, "--json")
+    done = p2pledger("report", "export", *arguments.split(), "-d", market, "--json")
     assert (done.code, done.values["code"]) == (2, "usage")
     assert not list(tmp_path.iterdir())
 
@@ -108,11 +131,14 @@ def test_kills_and_an_outage_of_a_real_object_store_leave_each_row_once(
             process.send_signal(signal.SIGINT)
             process.communicate(timeout=60)
             assert process.returncode == 0
-        assert p2pledger("export", "all", "--follow", "--once", "--no-hold", "-d", market, "--out", out).code == 0
+        assert (
+            p2pledger("report", "export", "all", "--follow", "--once", "--no-hold", "-d", market, "--out", out).code
+            == 0
+        )
         (tmp_path / "copy").mkdir()
         pyarrow.fs.copy_files("lake/market", str(tmp_path / "copy"), source_filesystem=store.files())
     finally:
         store.kill()
-    p2pledger("export", "all", "-d", market, "--out", tmp_path / "plain")
+    p2pledger("report", "export", "all", "-d", market, "--out", tmp_path / "plain")
     tables = "movements", "holdings", "instructions", "legs", "transactions", "blocks"
     assert_same_rows(tmp_path / "copy", tmp_path / "plain", *tables)

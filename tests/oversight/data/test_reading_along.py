@@ -67,6 +67,8 @@ def test_an_export_waits_for_a_node_to_create_its_index(
     index = node_of(directory) / "index"
     away = index.rename(tmp_path / "away")
     monkeypatch.setattr("time.sleep", lambda _: away.rename(index))  # It appears during the first pause.
-    done = p2pledger("export", "register", "--format", "csv", "--out", tmp_path / "out", "-d", directory, "--json")
+    done = p2pledger(
+        "report", "export", "register", "--format", "csv", "--out", tmp_path / "out", "-d", directory, "--json"
+    )
     assert done.code == 0, done.talk
     assert "broker-1" in Path(done.values["files"][0]["file"]).read_text("utf-8")

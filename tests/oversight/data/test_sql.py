@@ -71,14 +71,14 @@ def test_what_is_refused_is_named(ask: Ask, tmp_path: Path, sql: str, code: str,
 @pytest.mark.slow
 def test_a_query_without_end_is_ended(p2pledger: Command, market: Path) -> None:
     endless = "with recursive n(i) as (select 1 union all select i + 1 from n) select count(*) from n"
-    done = p2pledger("sql", endless, "--seconds", 1, "--json", "--directory", market)
+    done = p2pledger("report", "sql", endless, "--seconds", 1, "--json", "--directory", market)
     assert (done.code, done.values["code"]) == (2, "sql_too_long")
 
 
 @pytest.mark.slow
 def test_the_command_selects_as_export_does(p2pledger: Command, market: Path) -> None:
     options = "--as", "broker-1", "--asset", CASH, "--at", 10, "--format", "csv", "--directory", market
-    done = p2pledger("sql", "select party, -total as short, '=' || height as party from register", *options)
+    done = p2pledger("report", "sql", "select party, -total as short, '=' || height as party from register", *options)
     assert done.data.splitlines() == ["\ufeffparty,short,party_1", '"broker-1",-10000000,"\'=10"']
 
 

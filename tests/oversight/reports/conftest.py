@@ -122,7 +122,7 @@ def market(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Market]:
         ledger.transfer("broker-7", "broker-3", BOND, 1).check()  # A-LATE settles in the next block.
         taking = {"party": "broker-6", "asset": SHARE, "quantity": 9, "target": "broker-7", "document": JUDGMENT}
         do.order(authority="CSRC", approver="CBIRC", power="forced_transfer", **taking).check()
-        assert made.run("readers", "close").code == 0
+        assert made.run("network", "readers", "close").code == 0
         last = ledger.transfer("broker-8", "broker-7", CASH, 1).height
         list(ledger.events("broker-8", after=last, until=last + 1))  # Until the index has it all.
         yield made

@@ -50,7 +50,7 @@ def exchange():
         while ledger.transfer("broker-8", "broker-7", CASH, 1).time_ms < sweep.time_ms + 250_000_000:
             pass
         ledger.buy("broker-2", "B/1", 2, price="100.30", reference="B-3").check()
-        assert made.run("readers", "close").code == 0
+        assert made.run("network", "readers", "close").code == 0
         last = ledger.transfer("broker-8", "broker-7", CASH, 1).height
         list(cluster.ledger("broker-8").events("broker-8", after=last, until=last + 1))
         yield made, cluster, first, sweep

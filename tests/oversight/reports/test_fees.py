@@ -50,7 +50,7 @@ def market(cluster: Cluster) -> Market:
     cluster.advance(timedelta(days=1))
     while cluster.ledger().transfer("broker-8", "broker-7", CASH, 1).time_ms < before_ms + 86_000_000:
         pass
-    assert made.run("readers", "close").code == 0
+    assert made.run("network", "readers", "close").code == 0
     catch_up(cluster)
     return made
 

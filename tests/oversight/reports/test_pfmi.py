@@ -64,7 +64,7 @@ def story(tmp_path_factory) -> Iterator[tuple[Market, list[pfmi.Disclosure]]]:
             ("XNET", f"both --central-counterparty CCP --publishers CSDC --eligible {BOND},5%"),
             ("XCASH", "cash"),
         ):
-            hours = "--opening-minute 00:00 --cut-off-minute 24:00 --settlement-minute 16:00"
+            hours = "--opening-time 00:00 --cut-off-time 24:00 --settlement-time 16:00"
             run(f"market calendar set --by CSDC --name {name} --zone UTC --weekend '' {hours} --late move")
             run(f"netting set --by CSDC --market {name} --money {CASH} --mode {terms}")
         run(f"asset link agree --source CSDC --target CCDC --instrument {BOND[:12]} --limit 1250")

@@ -27,20 +27,26 @@ from tests.released.stored import ENGINES, MARKETS
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 FAR = "2099-01-05T00:00:00+00:00"
 INSTRUCTION = (
-    "market instruct --by broker-1 --counterparty broker-2 --origin party --reference T-1 --trade-day 2026-01-05"
-    " --settle-day 2099-01-05 --tolerance 0 --leg-count 2"
+    "instruction enter --by broker-1 --counterparty broker-2 --origin party --reference T-1 --trade-date 2026-01-05"
+    " --settlement-date 2099-01-05 --tolerance 0 --leg-count 2"
     f" --legs 'broker-1,broker-2,{BOND},100; broker-2,broker-1,{CASH},10125.50'"
 )
 OFFER = (
-    f"market place-offer --by broker-3 --gives {SHARE} --gives-amount 10 --takes {CASH} --takes-amount 105 --lots 7"
-    f" --expires-ms {FAR}"
+    f"market offer place --by broker-3 --gives {SHARE} --gives-amount 10 --takes {CASH} --takes-amount 105 --lots 7"
+    f" --expires {FAR}"
 )
 ESCROW = (
-    f"market open-escrow --account broker-4 --asset {SHARE} --amount 25 --beneficiary broker-5 --signers CSDC"
-    f" --threshold 1 --after-ms 0 --after-height 0 --expires-ms {FAR}"
+    f"account escrow open --by broker-4 --asset {SHARE} --amount 25 --beneficiary broker-5 --signers CSDC"
+    f" --threshold 1 --after 0 --after-height 0 --expires {FAR}"
 )
-POSITIONS = ("positions broker-1", "positions broker-2")
-STATEMENTS = ("positions broker-3", "positions broker-4", "holdings broker-1", "tasks broker-2", "instruction list")
+POSITIONS = ("account positions broker-1", "account positions broker-2")
+STATEMENTS = (
+    "account positions broker-3",
+    "account positions broker-4",
+    "holdings broker-1",
+    "party tasks broker-2",
+    "instruction list",
+)
 LEFT_OUT = ("*.log", "lock", "*-shm", "timings.bin")
 
 
@@ -62,12 +68,12 @@ def write_cluster(directory: Path, engine: str) -> dict[str, Any]:
             ask(OFFER)
             ask(ESCROW)
             ask(f"proof holdings broker-1 {BOND} --out simplex/bond.proof")
-            questions += [*STATEMENTS, f"block show {facts['transfer']['height']}"]
+            questions += [*STATEMENTS, f"network block show {facts['transfer']['height']}"]
         facts["answers"] = {words: ask(words) for words in questions}
     finally:
         ask("cluster down")
     if engine == "simplex":
-        ask(f"certificate --height {facts['transfer']['height']} --out simplex/block.certificate")
+        ask(f"proof certificate --height {facts['transfer']['height']} --out simplex/block.certificate")
     return facts
 
 

@@ -120,15 +120,15 @@ def write_cluster(facts):
         run("audit check", code=1)
         run("audit acknowledge --rule free-delivery --by auditor --note gift")
         run(f"audit trail {BOND.partition('@')[0]} --proof bond.trail")
-        run(f"export register --asset {BOND} --proofs --out register")
-        run("export ledger --out ledger")
-        facts["light"] = run(f"light holding broker-2 {BOND} --state light.state")
+        run(f"report export register --asset {BOND} --proofs --out register")
+        run("report export ledger --out ledger")
+        facts["light"] = run(f"proof light holding broker-2 {BOND} --state light.state")
         facts["light_pin"] = run("node invite cluster-invitation.json")["trusted_block"]
         Path("cluster-invitation.json").unlink()
-        run(f"light holding broker-2 {BOND} --state pinned.state --trusted-block {facts['light_pin']}")
-        run("validators propose seats.json --weight CCDC=2")
-        run("validators approve seats.json CCDC")
-        facts["token"] = {**run("web token --as broker-1"), "made_ms": time.time_ns() // 10**6}
+        run(f"proof light holding broker-2 {BOND} --state pinned.state --trusted-block {facts['light_pin']}")
+        run("network validators propose seats.json --weight CCDC=2")
+        run("network validators approve seats.json CCDC")
+        facts["token"] = {**run("node web token --as broker-1"), "made_ms": time.time_ns() // 10**6}
     finally:
         run("cluster down")
     [facts["cluster"]] = run("verify")["nodes"]
@@ -141,7 +141,7 @@ def write_cluster(facts):
             run(f"tx transfer broker-1 broker-2 {BOND} 1", "pruned")
     finally:
         run("cluster down", "pruned")
-    run("storage prune CCDC --keep 1", "pruned")
+    run("node storage prune CCDC --keep 1", "pruned")
     [facts["pruned"]] = run("verify", "pruned")["nodes"]
     assert facts["pruned"]["first_height"] > 1
 
@@ -167,16 +167,16 @@ def running_node(directory, patches="", stop_signal=signal.SIGTERM):
 def write_institution(facts):
     run(f"node init Alpha --address {free_address()} --region frankfurt --role depository --register CSD", "alpha")
     settings = "--set epoch_blocks=100 --set idempotency_days=7 --access restricted --set accredited_issuers=0"
-    run(f"genesis draft founding.toml alpha/card.toml --name bonds {settings}")
-    run("genesis sign founding.toml", "alpha")
-    run("genesis assemble founding.toml Alpha.signature --out network.json")
+    run(f"network genesis draft founding.toml alpha/card.toml --name bonds {settings}")
+    run("network genesis sign founding.toml", "alpha")
+    run("network genesis assemble founding.toml Alpha.signature --out network.json")
     run("node join network.json", "alpha")
     snapshot_often("alpha/nodes/Alpha")
     with running_node("alpha"):
         asset = "--asset DE0005140008@CSD"
-        run(f"market define {asset} --kind security --decimals 0 --issuer Alpha --name Bond", "alpha")
+        run(f"asset define {asset} --kind security --decimals 0 --issuer Alpha --name Bond", "alpha")
         for _ in range(5):
-            run(f"market issue {asset} --target Alpha --amount 100", "alpha")
+            run(f"asset issue {asset} --target Alpha --amount 100", "alpha")
         facts["trusted_block"] = run("node invite invitation.json", "alpha")["trusted_block"]
     run("node init Newcomer --kind reader", "newcomer")
     run("node join invitation.json", "newcomer")
@@ -199,14 +199,14 @@ def write_founding_files(facts):
     facts["founding"] = {}
     for name, (options, omitted) in variants.items():
         stem, file = f"founding/{name}", Path(f"founding/{name}.toml")
-        run(f"genesis draft {file} founder/card.toml --name {name} {options}")
+        run(f"network genesis draft {file} founder/card.toml --name {name} {options}")
         text, count = re.subn(rf"(?m)^({omitted}) = .*\n", "", file.read_text())
         assert count == len(re.findall(r"\w+", omitted))
         file.write_text(text)
         founder = Institution.load(Path("founder"))  # The command refuses to sign a file that omits these lines.
         signature = FoundingFile.load(file).sign_as_founder(founder.card, founder.keypairs())
         Path(f"{stem}.signature").write_bytes(signature.encode())
-        run(f"genesis assemble {file} {stem}.signature --out {stem}.json")
+        run(f"network genesis assemble {file} {stem}.signature --out {stem}.json")
         run("node init Client --kind client", "client")
         run(f"node join {stem}.json", "client")
         facts["founding"][name] = load_genesis(Path("client")).hash.hex()

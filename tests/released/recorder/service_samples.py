@@ -108,9 +108,9 @@ def write_crashed_node(facts):
 def found_network(directory, prefix=""):
     """Found a network of the institution Alpha. The names of the founding files begin with ``prefix``."""
     run(f"node init Alpha --address {free_address()} --role depository --register CSD", directory)
-    run(f"genesis draft {prefix}founding.toml {directory}/card.toml --name bonds --access open", directory)
-    run(f"genesis sign {prefix}founding.toml --out {prefix}Alpha.signature", directory)
-    run(f"genesis assemble {prefix}founding.toml {prefix}Alpha.signature --out {prefix}network.json", directory)
+    run(f"network genesis draft {prefix}founding.toml {directory}/card.toml --name bonds --access open", directory)
+    run(f"network genesis sign {prefix}founding.toml --out {prefix}Alpha.signature", directory)
+    run(f"network genesis assemble {prefix}founding.toml {prefix}Alpha.signature --out {prefix}network.json", directory)
     run(f"node join {prefix}network.json", directory)
     with running_node(directory):
         run(f"asset define --asset {ALPHA_BOND} --kind security --decimals 0 --issuer Alpha --name Bond", directory)
@@ -217,8 +217,8 @@ async def trade_by_fix(facts):
 
 
 def write_gateway(facts):
-    market(f"market venue enable --by CSDC --asset {SHARE} --venue SSE --on on")
-    market("market venue authorise --account broker-1 --venue SSE --on on")
+    market(f"market venue enable --by CSDC --asset {SHARE} --venue SSE")
+    market("market venue authorise --by broker-1 --venue SSE")
     market(f"book set --venue SSE --symbol SMPL --security {SHARE} --money {CASH} --tick 0.01 --lot 1")
     plainly("fix init gateway --as SSE --client BROKER1 --account broker-1 --port 0")
     file = Path("gateway/gateway.toml")

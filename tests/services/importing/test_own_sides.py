@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from p2pledger import Reason, accept_risk, sync
+from p2pledger.primitives.notation.options import options_for
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from p2pledger.services.importing.corrections import Corrections
 from tests.cli.conftest import p2pledger as p2pledger
@@ -223,7 +224,7 @@ def test_the_library_warns_before_it_affirms_beside_a_rival(tmp_path, caplog, p2
         ledger.do("affirm", **steps[3] | {"instruction": steps[3]["instruction"][:12]}).check()
         assert all(each.ok for each in ledger.each_of([("affirm", each) for each in steps[4:6]]))
         assert caplog.text.count("same trade as your OURS") == 4
-        flags = [f"--{name}={value}" for name, value in steps[6].items()]
+        flags = options_for("affirm", steps[6])
         assert "your OURS" in p2pledger("instruction", "affirm", *flags, "-d", cluster.directory).talk
 
 

@@ -308,7 +308,10 @@ def test_spellings_of_identifiers_come_in_and_bics_go_out(office: Office, cluste
             "222S",
         )
         assert office.out("holdings", "DEUTDEFF").AcctOwnr.Id.AnyBIC == "DEUTDEFFXXX"
-    assert "sese.023.001.13" in office.run("rulebook", "--json").values["rules"]["messages"]["sese.023"]["versions"]
+    assert (
+        "sese.023.001.13"
+        in office.run("network", "rulebook", "--json").values["rules"]["messages"]["sese.023"]["versions"]
+    )
 
 
 def test_official_schemas_also_check_descriptive_elements(office: Office, shared_data) -> None:
@@ -392,7 +395,7 @@ def test_a_shortage_is_pending_until_the_cut_off_and_netting_refuses_gross_settl
 def test_messages_wait_for_a_node_and_then_settle_by_themselves_in_a_closed_network() -> None:
     with Cluster(1, seed=7, index=True, processes=False) as cluster:
         office, [node] = Office(cluster.directory, at_noon(cluster)), cluster.nodes
-        assert office.run("readers", "close").code == 0
+        assert office.run("network", "readers", "close").code == 0
         list(cluster.ledger("CSDC").events("CSDC", until="now"))  # Until the index knows that.
         cluster.stop(node)
         amount = office.file("FREE").read_text().partition("<SttlmAmt>")[2].partition("</SttlmAmt>")[0]

@@ -204,7 +204,7 @@ def run(seconds: float, seed: int, memory_mib: int = 1_024) -> Counter[str]:
     """Return what was sent and served. AssertionError if good input was not served, or a process logged a fault."""
     with Cluster(validators=1, seed=7, processes=False, index=True) as cluster, TemporaryDirectory() as scratch:
         job, log = Run(cluster.directory, Path(scratch), seed, memory_mib), Path(scratch, "web.log")
-        with log.open("w") as output, subprocess.Popen(job.command("web", "--port", "0"), stderr=output) as web:
+        with log.open("w") as output, subprocess.Popen(job.command("node", "web", "--port", "0"), stderr=output) as web:
             try:
 
                 def find_address() -> re.Match[str] | None:

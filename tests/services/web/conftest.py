@@ -124,7 +124,7 @@ def served(node: Path, *, port: int = 0, reach: Reach | None = None) -> Iterator
 @contextmanager
 def served_apart(directory: Path, *options: str) -> Iterator[Web]:
     """The same by ``p2pledger node web``. A process that copies a node's files loses its own SQLite locks on them."""
-    command = [sys.executable, "-m", "p2pledger", "web", "--port", "0", "--directory", str(directory), *options]
+    command = [sys.executable, "-m", "p2pledger", "node", "web", "--port", "0", "--directory", str(directory), *options]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         try:
             yield Web(process.stderr.readline().split()[2].rstrip("/.,"), process.pid)

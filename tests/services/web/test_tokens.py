@@ -135,7 +135,11 @@ def test_no_route_or_command_of_a_running_node_shows_a_marked_secret(
     given = {"who": "broker-4", "asset": CNY, "id": draft.id.hex(), "block": done.height, "record": "0" * 64}
     paths = [each.path.format(**given) for each in RESOURCES if each.is_errand and each.method == "GET"]
     commands = [("report", name) for name in get_group(reports.app).commands]
-    commands += [("audit", "trail", CND), ("sql", "select * from legs"), ("statement", "broker-4", "--from", day)]
+    commands += [
+        ("audit", "trail", CND),
+        ("report", "sql", "select * from legs"),
+        ("statement", "broker-4", "--from", day),
+    ]
 
     def shown(reader: str) -> Iterator[str]:
         token = bearer(web, keypair(cluster, reader), reader)
@@ -143,7 +147,7 @@ def test_no_route_or_command_of_a_running_node_shows_a_marked_secret(
             query = f"?first={day}" if path.endswith("statement") else ""
             yield web.ask(f"/api/v1/{path}{query}", **token)[1].decode("latin-1")
         options = "--as", reader, "--directory", str(cluster.directory)
-        for words in (*commands, ("export", "all", "--format", "csv", "--out", str(tmp_path / reader))):
+        for words in (*commands, ("report", "export", "all", "--format", "csv", "--out", str(tmp_path / reader))):
             yield CliRunner().invoke(narrowed(app, words), [*words, *options], catch_exceptions=False).output
         yield from (path.read_text("utf-8") for path in (tmp_path / reader).rglob("*.csv"))
 

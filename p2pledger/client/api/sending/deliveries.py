@@ -203,9 +203,6 @@ class ReliableSubmitter(Submissions):
         self._outbox.close()
         self._outbox = Outbox(Path(path))
 
-    def use_strict_once(self) -> None:
-        """Do nothing: the ledger always refuses an idempotency key that was used for other arguments."""
-
     async def _fetch_key_times(self) -> tuple[int, int]:
         """Return the signing times of a transaction with an idempotency key, if the ledger enforces such keys."""
         if not self._are_keys_enforced:

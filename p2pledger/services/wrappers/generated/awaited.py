@@ -277,7 +277,6 @@ class WrappedClient:
     submit = awaited(Client.submit)
     wait_settled = awaited(Client.wait_settled)
     keep_outbox = awaited_plain(Client.keep_outbox)
-    use_strict_once = awaited_plain(Client.use_strict_once)
     finish = awaited(Client.finish)
     least_fee = awaited(Client.least_fee)
     draft = awaited(Client.draft)

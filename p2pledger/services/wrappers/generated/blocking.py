@@ -277,7 +277,6 @@ class WrappedClient:
     submit = blocking(Client.submit)
     wait_settled = blocking(Client.wait_settled)
     keep_outbox = blocking_plain(Client.keep_outbox)
-    use_strict_once = blocking_plain(Client.use_strict_once)
     finish = blocking(Client.finish)
     least_fee = blocking(Client.least_fee)
     draft = blocking(Client.draft)

@@ -11,6 +11,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.repeats import entry_salt
 from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.notation.options import options_for
 from tests.cli.conftest import p2pledger as p2pledger
 
 SELLER, BUYER, VENUE, BOND, CASH = "broker-1", "broker-2", "EXCHANGE", "CND100000017@CSDC", "CNY@ICBC"
@@ -128,8 +129,7 @@ def test_a_repeat_is_known_after_retirement(market, request):
 
 def test_the_command_reports_a_repeat(market, p2pledger):
     fields = market.fields(VENUE, "V")
-    options = [word for name, value in fields.items() for word in (f"--{name.replace('_', '-')}", value)]
-    options = ["; ".join(each) if isinstance(each, list) else each for each in options]
+    options = options_for("instruct", {x: "; ".join(y) if isinstance(y, list) else y for x, y in fields.items()})
     first, second = (p2pledger("instruction", "enter", *options, "-d", market.cluster.directory) for _ in range(2))
     assert (first.code, second.code, "It was entered before" in second.talk) == (0, 1, True)
     market.assert_repeat(VENUE, "V")

@@ -37,7 +37,7 @@ def test_a_node_raises_its_limit_as_far_as_it_may(tmp_path: Path, hard: int, exp
 @pytest.mark.parametrize(("hard", "fits"), [(NEEDED_FILES, True), (NEEDED_FILES - 1, False)])
 def test_doctor_checks_the_file_limit_against_the_maximum_sessions(tmp_path: Path, hard: int, fits: bool) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "p2pledger", "doctor", "--json", "--directory", tmp_path],
+        [sys.executable, "-m", "p2pledger", "node", "doctor", "--json", "--directory", tmp_path],
         stdout=subprocess.PIPE,
         preexec_fn=limited(256, hard),
         check=False,

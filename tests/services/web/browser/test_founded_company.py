@@ -69,7 +69,7 @@ def test_a_company_raises_money_pays_a_dividend_and_holds_a_vote(tmp_path, monke
 
 
 def raise_money(network, ida) -> None:
-    network.list_security(SHARE, "Acme ordinary share", 1_000, cfi="ESVUFR", ticker="ACME", maturity_day="none")
+    network.list_security(SHARE, "Acme ordinary share", 1_000, cfi="ESVUFR", ticker="ACME", maturity_date="none")
     network.offer(SHARE, 1_000, price=20)
     network.subscribe("Jon", 450)
     network.subscribe("Kim", 150)
@@ -86,7 +86,7 @@ def raise_money(network, ida) -> None:
 
 
 def pay_dividend(network) -> None:
-    dates = {"record_day": network.day(2), "payment_day": network.day(3)}
+    dates = {"record_date": network.day(2), "payment_date": network.day(3)}
     network.propose(
         "asset action announce", by="Acme", kind="dividend", asset=SHARE, per=1, money=CASH, amount=2, **dates
     )
@@ -100,7 +100,7 @@ def pay_dividend(network) -> None:
 
 
 def hold_vote(network, ida) -> None:
-    terms = {"record_day": network.day(3), "closes_ms": f"{network.day(7)}T11:59Z", "majority": "at least 2/3"}
+    terms = {"record_date": network.day(3), "closes": f"{network.day(7)}T11:59Z", "majority": "at least 2/3"}
     task = network.propose("company ballot call", by="Acme", question=QUESTION, assets=SHARE, **terms)
     assert QUESTION in task["sentence"]
     network.set_clock(4)
