@@ -16,6 +16,7 @@ TABLE_REPLAY = 8
 TABLE_NATIVE = 9
 TABLE_SHARED = 63
 USED_KEY_KIND = 160
+HELD_KEY_KIND = 163
 KEY_PERIOD_KEY = bytes((161,)) + bytes(80)
 SUB_ACCOUNT_KIND = bytes((168,))
 FLAGGING_KEY = bytes((110,)) + bytes(80)
@@ -231,11 +232,13 @@ def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:
 
 
 def _used_key_row(tables: Tables, row: Row, height: int, time_ms: int | None) -> tuple[bytes, bytes]:
-    """Return the row that records an idempotency key. A used key is Undecided, since its refusal names a rule."""
+    """Return the row that records an idempotency key. A used or held key is Undecided: its refusal names a rule."""
     width = len(FLAGGING_KEY)
     times = signing_times(row.once)
     has_objects = len(row.once) > ONCE_HEAD_BYTES + 8 * len(times)
     if time_ms is None or has_objects or tables.widths[TABLE_SHARED] != width:
+        raise Undecided
+    if tables.get(TABLE_SHARED, (bytes((HELD_KEY_KIND,)) + row.once[:16] + row.fee_payer).ljust(width, b"\0")):
         raise Undecided
     current = 0
     if value := tables.get(TABLE_SHARED, KEY_PERIOD_KEY):

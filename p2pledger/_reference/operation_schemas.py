@@ -2306,6 +2306,15 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("number", 0, 18446744073709551615),
             ("text", 0, 200),
         )),
+        (10, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+            ("number", 1, 10000),
+            ("number", 0, 18446744073709551615),
+            ("text", 0, 200),
+            ("bytes", 0, 16),
+        )),
     ),
     232: (  # add_approval_step
         (7, 0, (

@@ -32,7 +32,13 @@ from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_RE
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.channels.rows import ChannelRow
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
-from p2pledger.market.features.idempotency.rules import MAX_COMPARED_WITH_EXPIRY, KeyPeriod, UsedContent, UsedKey
+from p2pledger.market.features.idempotency.rules import (
+    MAX_COMPARED_WITH_EXPIRY,
+    HeldKey,
+    KeyPeriod,
+    UsedContent,
+    UsedKey,
+)
 from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.netting import cycles
 from p2pledger.market.features.netting.defaults import DefaultRow
@@ -319,6 +325,7 @@ def header() -> str:
                 "USED_KEY": UsedKey.kind,
                 "KEY_PERIOD": KeyPeriod.kind,
                 "USED_CONTENT": UsedContent.kind,
+                "HELD_KEY": HeldKey.kind,
                 "USED_KEYS_COMPARED": MAX_COMPARED,
                 "USED_KEYS_COMPARED_WITH_EXPIRY": MAX_COMPARED_WITH_EXPIRY,
                 "IDEMPOTENCY_DAYS": 1 + [field.name for field in fields(Parameters)].index("idempotency_days"),

@@ -37,7 +37,7 @@ from p2pledger.market.conditions.parties import KeyedAccount
 from p2pledger.market.conditions.retired import RetiredIds
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
-from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedContent, UsedKey
+from p2pledger.market.features.idempotency.rules import HeldKey, KeyPeriod, UsedContent, UsedKey
 from p2pledger.market.features.offers.ended import EndedOffer
 from p2pledger.market.features.programs.bulk import records_in
 from p2pledger.market.features.retention.feature import RETENTION
@@ -76,7 +76,7 @@ UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
 Each retirement rewrites a whole page of these rows, and the index's search keys already have the same information.
 """
 _BOOKKEEPING_KINDS: Final = frozenset(
-    {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind, UsedContent.kind}
+    {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind, UsedContent.kind, HeldKey.kind}
     | {KeyedAccount.kind, KeyedInstruction.kind, MatchingUpgrade.kind, LastTradeNumber.kind}
 ).union(
     row.kind

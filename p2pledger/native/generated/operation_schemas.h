@@ -2846,7 +2846,16 @@ static const struct field FIELDS_231_0[] = {
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_TEXT, 0, 0, 200},
 };
-static const struct schema SCHEMAS_231[] = {{FIELDS_231_0, 7, 6, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_231_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 1, 10000},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 200},
+    {FIELD_BYTES, 0, 0, 16},
+};
+static const struct schema SCHEMAS_231[] = {{FIELDS_231_0, 7, 6, 0}, {FIELDS_231_1, 10, 7, 1}, {NULL, 0, 0, 0}};
 
 /* add_approval_step */
 static const struct field FIELDS_232_0[] = {

@@ -6,7 +6,7 @@
 
 enum { KEY = 81, ENCODED_KEY = 2 + 32, BITMAP_MAX = (APPROVAL_MAX_STEPS + 7) / 8 };
 enum { OTHER_FIELDS_MAX = 2048, ROW_MAX = OTHER_FIELDS_MAX + 2 * (3 + BITMAP_MAX) };
-enum { NEWEST_ROW_VERSION = 2 };
+enum { NEWEST_ROW_VERSION = 3 };
 
 struct request {
     uint8_t key[KEY];

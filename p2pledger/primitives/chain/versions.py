@@ -226,6 +226,8 @@ class Gate(Enum):
     FIXINGS_WAIT_FOR_THEIR_DAY = 10, "A new contract's fixing takes no value from before its last business day."
     PROGRAMS_READ_CORRECTIONS = 10, "A new program's `price` and `final_price` follow corrections."
     COUPONS_OUTDATE_PRICES = 10, "A bid from before the end of a coupon's record date does not execute afterwards."
+    HELD_KEYS = 10, "An approval request or a draft can hold an idempotency key, which no other route can then use."
+    CONTRACTS_AGREED_ONCE = 10, "A contract with a `contractID` is refused if its other side has agreed it."
     ESCROWS_CHECK_BENEFICIARY = 10, "An escrow opens only if its beneficiary may receive the units."
 
     def __init__(self, since: int, description: str) -> None:

@@ -9,12 +9,13 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import APPROVAL_STEP_TAG, APPROVAL_TAG, tagged_hash
 from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, MAX_DRAFT_OPERATIONS
 from p2pledger.primitives.policies import MAX_POLICY_KEYS
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import Operation, within
+from p2pledger.primitives.schema.forms import Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 MAX_STEPS: Final = 10_000
@@ -95,11 +96,13 @@ class RequestApproval(Operation):
     """The deadline for approving and executing the steps, at most 30 days ahead."""
     note: Annotated[str, within(0, 200)] = ""
     """A note for the approvers."""
+    idempotency_key: Annotated[bytes, Blob("idempotency_key", 0, 16), since(10)] = b""
+    """The digest of an idempotency key of the account. The request holds it, unless it ends with no step executed."""
 
     @property
     def id(self) -> bytes:
-        """The request's identifier. It is a hash of all fields, and so of all steps."""
-        return tagged_hash(APPROVAL_TAG, encode(self.values()))
+        """The request's identifier. It is a hash of all fields but the key, and so of all steps."""
+        return tagged_hash(APPROVAL_TAG, encode(replace(self, idempotency_key=b"").values()))
 
 
 @dataclass(frozen=True, slots=True)

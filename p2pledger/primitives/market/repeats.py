@@ -17,7 +17,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from hashlib import sha256
-from typing import Final, TypeGuard
+from operator import itemgetter
+from typing import Any, Final, TypeGuard, cast
 
 from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
@@ -26,11 +27,15 @@ from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import EnterTradingOrder
-from p2pledger.primitives.names import asset_text, is_valid_isin
+from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.schema.forms import Operation
 
 MAX_ENTRIES: Final = 64
 """How often the same instruction can be cancelled and entered again."""
+SECOND_ROLES: Final = ("RPL", "PFL", "PF", "SEL")
+"""One of each pair of opposite roles in a contract."""
+VIEWPOINT_TERMS: Final = ("contractRole", "creatorID", "counterpartyID", "contractDealDate", "statusDate")
+"""The terms of a contract that depend on who books it, and when."""
 _SEIZURES: Final = (Power.CLAWBACK, Power.FORCED_TRANSFER)
 
 
@@ -40,8 +45,8 @@ def with_derived_salt(operation: Operation) -> Operation:
         return replace(operation, salt=entry_salt(operation))
     if isinstance(operation, EnterTradingOrder) and operation.reference and not operation.replaces:
         return replace(operation, salt=_order_salt(operation))
-    if isinstance(operation, AgreeContract) and _has_contract_id(operation.terms):
-        return replace(operation, salt=_salt_of("contract", operation.other, operation.terms))
+    if isinstance(operation, AgreeContract) and (salt := _contract_salt(operation)):
+        return replace(operation, salt=salt)
     if isinstance(operation, Order) and operation.power in _SEIZURES and any(operation.document):
         return replace(operation, salt=_seizure_salt(operation))
     return operation
@@ -99,16 +104,31 @@ def _order_salt(order: EnterTradingOrder) -> bytes:
     return _salt_of("order", order.reference, order.account, order.book, int(order.side), order.quantity, order.price)
 
 
-def _has_contract_id(terms: bytes) -> bool:
-    """Terms are a version and (name, text) pairs. The ledger refuses malformed ones, whatever their salt."""
+def mirror_id(contract: AgreeContract) -> bytes:
+    """Return the identifier that a contract has if its other side agrees it; empty unless its salt is derived."""
+    return object_id(contract.code, contract.other, contract.salt) if contract.salt == _contract_salt(contract) else b""
+
+
+def _contract_salt(contract: AgreeContract) -> bytes:
+    """Return the same salt for both sides' versions of a contract; empty without a ``contractID``.
+
+    Terms are a version and (name, text) pairs. The ledger refuses malformed ones, whatever their salt.
+    """
     try:
-        values = decode(terms, limit_bytes=len(terms), what="contract")
-    except PeerFault:
-        return False
-    match values:
-        case (_, tuple(pairs)):
-            return any(isinstance(pair, tuple) and pair[:1] == ("contractID",) for pair in pairs)
-    return False
+        _, pairs = cast("Any", decode(contract.terms, limit_bytes=len(contract.terms), what="contract"))
+        terms, common = dict(pairs), _without_viewpoint(pairs)
+    except (PeerFault, LookupError, TypeError, ValueError):
+        return b""
+    sides = contract.by, contract.other
+    first, second = reversed(sides) if terms.get("contractRole") in SECOND_ROLES else sides
+    return _salt_of("contract", first, second, common) if "contractID" in terms else b""
+
+
+def _without_viewpoint(pairs: Any) -> Value:
+    """Return a contract's terms, and those of its parts, without the ones that depend on who books it, and when."""
+    terms = {name: text for name, text in pairs if name not in VIEWPOINT_TERMS}
+    parts = sorted(terms.pop("contractStructure", ()), key=itemgetter(0))
+    return tuple(terms.items()), *((role, of if isinstance(of, str) else _without_viewpoint(of)) for role, of in parts)
 
 
 def _seizure_salt(order: Order) -> bytes:

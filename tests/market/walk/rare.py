@@ -446,7 +446,7 @@ _PAUSE_DAYS = {
 GOALS = tuple(_DRAWS)
 
 
-def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
+def pursue(goal: str, tally: Tally, *, is_fast: bool = False, walker_kind: type[Walker] = Walker) -> None:
     """Draw for an operation, task or reason until it has occurred, or the limits are reached."""
     draw, dice = _DRAWS.get(goal) or _OWN_KIND.get(goal), SeededDice.of(0)
     engine, earlier_rules = "simplex" if goal in _UNDER_SIMPLEX else "pos", 4 if goal in _AFTER_UPGRADE else 0
@@ -454,7 +454,7 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
         earlier_rules = 7
     for _ in range(_STAGES if draw else 0):
         retains = "genesis" if goal in _WITH_RETENTION else ""
-        kind = KeyedWalker if goal in _OF_KEYS else Walker
+        kind = KeyedWalker if goal in _OF_KEYS else walker_kind
         walker = kind.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
         room = walker.room
         for step in range(1, _MORE_STEPS.get(goal, _STEPS) + 1):

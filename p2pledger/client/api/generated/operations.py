@@ -1640,6 +1640,7 @@ class Operations(Generic[_T]):
         step_count: _Number,
         expires_ms: _Number,
         note: _Number | None = None,
+        idempotency_key: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Opens an approval request, and signs it with the account's keys that sign this transaction. One suffices."""

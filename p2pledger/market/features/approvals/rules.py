@@ -5,7 +5,8 @@ the keys that have signed satisfy the account's *current* policy, each step can 
 its own. So a replaced key stops counting at once, and a refused step holds up no other.
 
 One key of the policy suffices for these four operations (``clerk_account``). It can make the account do nothing else:
-the account pays no fee and uses no idempotency key on the signature of too few keys.
+on the signature of too few keys the account pays no fee, and no transaction uses its idempotency key. A request only
+holds a key, and any colleague frees that by rejecting it.
 
 The compiled core accepts an approved step as the authority for instructions, affirmations and transfers
 (``native/market/approvals.c``). It leaves a request's last step, and every refusal about a request, to these rules.
@@ -24,9 +25,11 @@ from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import Change, converting_assets, register_closed
 from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN, decode_drafted, require_deadline
 from p2pledger.market.features.exchange.rows import BookRow
+from p2pledger.market.features.idempotency.rules import HeldKey, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.reading.asset_indexes import ANY_ASSET
 from p2pledger.market.rule import BlockContext, Refused, require_account
+from p2pledger.primitives.chain.idempotency import DIGEST_BYTES
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import (
     SignedTransaction,
@@ -89,6 +92,8 @@ class ApprovalRow(PartRow):
     rejected_by: bytes = b""
     reason: str = ""
     posted_ms: Annotated[int, since(8)] = 0
+    held_key: Annotated[bytes, since(10)] = b""
+    """The key of the request's ``HeldKey`` row, while it has one."""
 
     @property
     def is_complete(self) -> bool:
@@ -198,9 +203,10 @@ class RequestApprovalRule(_SignedByOneKey):
 
     who may     a party; anybody where operations cost a fee
     signed by   one key of by
-    needs       a deadline within 30 days; an unused salt; room in the party's queue
-    changes     an incomplete request, signed by the transaction's keys; its expiry is scheduled
-    refuses     unknown_party, identifier_used, bad_draft, bad_approval
+    needs       a deadline within 30 days; an unused salt and idempotency key; room in the party's queue
+    changes     an incomplete request, signed by the transaction's keys; it holds the idempotency key; its expiry is
+                scheduled
+    refuses     unknown_party, identifier_used, bad_draft, bad_approval, key_reused
     """
 
     def execute(self, books: Books, operation: RequestApproval, block: BlockContext) -> None:
@@ -213,7 +219,15 @@ class RequestApprovalRule(_SignedByOneKey):
             raise Refused(Reason.IDENTIFIER_USED)
         require_deadline(operation.expires_ms, block)
         keys = _signing_keys(books, by)
-        row = ApprovalRow(operation, holder_of(books, by), keys[0], keys, operation.digest)
+        row = ApprovalRow(
+            replace(operation, idempotency_key=b""), holder_of(books, by), keys[0], keys, operation.digest
+        )
+        if key := operation.idempotency_key:
+            if len(key) != DIGEST_BYTES:
+                raise Refused(Reason.BAD_APPROVAL, f"an idempotency key has {DIGEST_BYTES} bytes")
+            require_free_key(books, block, by, key, block.time_ms)
+            row = replace(row, held_key=HeldKey.key_of(books, by, key))
+            books.put(HeldKey, row.held_key, HeldKey(identifier, is_request=True))
         if block.has(Gate.PRICES_KEEP_THEIR_DATE):
             row = replace(row, posted_ms=block.time_ms)
         _charge(books, row.party, row.size_bytes)
@@ -328,6 +342,8 @@ def expire_approval(books: Books, block: BlockContext, reference: bytes) -> int:
         schedule(books, max(row.terms.expires_ms + KEPT_MS, block.time_ms + 1), DueKind.APPROVAL_EXPIRY, reference)
     else:
         books.put(ApprovalRow, ApprovalRow.key(reference), None)
+        if row.held_key:
+            books.put(HeldKey, row.held_key, None)
         if row.is_complete:
             books.put(AccountApproval, AccountApproval.key(row.terms.by, row.terms.salt), None)
     return 1 + (len(steps) + len(salts)) // 4
@@ -437,6 +453,9 @@ def _finish_steps(books: Books, block: BlockContext, row: ApprovalRow, steps: St
     """Remove steps from the pending ones. The request ends with its last pending step."""
     terms = row.terms
     pending = row.pending_steps - steps
+    if row.held_key and not (pending or row.executed_steps):
+        books.put(HeldKey, row.held_key, None)
+        row = replace(row, held_key=b"")
     row = replace(row, pending=pending.encode(), ending="" if pending else ending)
     books.put(ApprovalRow, ApprovalRow.key(terms.id), row)
     if not pending:

@@ -20,6 +20,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.bookings import booking_digest, trade_terms
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Affirm, Instruct, Leg, Origin, Settle
+from p2pledger.primitives.market.repeats import SECOND_ROLES, VIEWPOINT_TERMS
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation
@@ -28,9 +29,6 @@ from p2pledger.primitives.text.dates import DAY_MS
 KEPT_MS: Final = 45 * DAY_MS
 """How long a booking outlasts its entry and its open trade. A trade can be entered up to 20 business days late."""
 _MAX_CALENDARS: Final = 64
-_SECOND_ROLES: Final = ("RPL", "PFL", "PF", "SEL")
-_OWN_TERMS: Final = ("contractRole", "contractID", "creatorID", "counterpartyID", "contractDealDate", "statusDate")
-"""The terms of a contract that depend on who books it, and when."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,12 +153,14 @@ def _contract_deal(books: Books, contract: AgreeContract, rules_version: int) ->
     except PeerFault:  # The draft can never be executed.
         return None
     first, second = holder_of(books, contract.by), holder_of(books, contract.other)
-    if terms.contractRole in _SECOND_ROLES:
+    if terms.contractRole in SECOND_ROLES:
         first, second = second, first
     return Deal(contract.id, (first, second), booking_digest(contract.code, first, second, _common_terms(terms)))
 
 
 def _common_terms(terms: Terms) -> Value:
-    common = tuple(each for each in terms.written if each[0] not in (*_OWN_TERMS, "contractStructure"))
+    common = tuple(
+        each for each in terms.written if each[0] not in (*VIEWPOINT_TERMS, "contractID", "contractStructure")
+    )
     parts = sorted(terms.contractStructure, key=lambda part: part.role)
     return common, tuple((part.role, _common_terms(part.terms) if part.terms else part.code) for part in parts)

@@ -50,6 +50,7 @@ from p2pledger.primitives.market.contracts import (
     ReleaseCollateral,
     SecureContract,
 )
+from p2pledger.primitives.market.repeats import mirror_id
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -81,7 +82,8 @@ class AgreeContractRule:
     signed by   by, then other
     needs       two accounts; an unused salt; terms of a bilateral contract type that end within 1,000 events; assets of
                 the ledger as currencies; a gracePeriod; no event due before today; a publisher, if prices or rates are
-                needed; from rules version 6 on, no security that has matured
+                needed; from rules version 6 on, no security that has matured; from version 10 on, if the salt
+                follows from the terms, no contract of other with that salt
     changes     a new contract, with its first event scheduled
     refuses     not_permitted, same_account, unknown_account, identifier_used, unknown_calendar, unknown_asset,
                 bad_contract (naming the invalid term), over_limit, ineligible
@@ -103,6 +105,10 @@ class AgreeContractRule:
         require_not_retired(books, operation.id)
         with judging_terms():
             terms = Terms.decode(operation.terms, block.rules_version)
+            if block.has(Gate.CONTRACTS_AGREED_ONCE) and (mirror := mirror_id(operation)):
+                if books.row(ContractRow, ContractRow.key(mirror)) is not None:
+                    raise Refused(Reason.IDENTIFIER_USED, f"its other side has agreed it as {mirror.hex()[:16]}")
+                require_not_retired(books, mirror)
             if terms.contractType not in _TYPES:
                 raise _refused(f"the ledger executes no {terms.contractType}")
             require_few_events(terms)

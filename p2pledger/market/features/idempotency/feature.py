@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.feature import Feature, NotApplicable, View
-from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedContent, UsedKey
+from p2pledger.market.features.idempotency.rules import HeldKey, KeyPeriod, UsedContent, UsedKey
 from p2pledger.market.features.idempotency.views import key_uses, live_key_uses
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import Account, Blob, TimeMs
@@ -16,7 +16,7 @@ _LOOKUP: Final = Account("account"), Blob("key", 0, 16), *_CALL
 
 IDEMPOTENCY: Final = Feature(
     name="idempotency",
-    rows=(UsedKey, KeyPeriod, UsedContent),
+    rows=(UsedKey, KeyPeriod, UsedContent, HeldKey),
     rules={},
     scheduled_tasks={},
     views=(
@@ -30,6 +30,6 @@ IDEMPOTENCY: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("each block deletes expired keys"),
+    retention=NotApplicable("each block deletes expired keys, and a holder deletes its own"),
     reorganisation=_NO_UNITS,
 )

@@ -16,6 +16,9 @@ Uses sort by request, and only a key's first page of them is compared by content
 lie beyond that page is therefore indexed by its content. Keys with fewer uses need no index. Version 7 wrote none, so a
 key that it has filled beyond the page takes no further call, which might repeat an unindexed one.
 
+From rules version 10 on, an approval request or a settled draft can *hold* a key. Both outlive a use, so a held key has
+a row of its own, which its holder deletes. While it exists, the key is refused on every route.
+
 A repeat pays no fee, but is recorded in REPLAY. Otherwise anybody could submit it again once the key has expired.
 
 The cores do the same (``native/market/idempotency.c`` and ``_reference/execute.py``): keep all in sync.
@@ -29,7 +32,7 @@ from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.rule import BlockContext
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, MAX_COMPARED, Once
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -96,6 +99,25 @@ class UsedContent(PartRow):
     kind: ClassVar[int] = 162
 
     request: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class HeldKey(PartRow):
+    """The approval request that holds a key, or else the transaction of the draft that does, by key and owner."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 163
+
+    holder: bytes
+    is_request: bool
+
+    @classmethod
+    def key_of(cls, books: Books, account: bytes, key: bytes) -> bytes:
+        return cls.key(key, signer_of(books, account))
+
+    @property
+    def text(self) -> str:
+        return f"{'approval request' if self.is_request else 'transaction'} {self.holder.hex()[:16]}"
 
 
 def lifetime_ms(books: Books, block: BlockContext) -> int:
@@ -176,7 +198,21 @@ def check_key(state: Readable, block: BlockContext, account: bytes, once: Once) 
     first, is_reused = find_first(books, block, signer_of(books, account), once, min(once.earliest_ms, block.time_ms))
     if first:
         return Reason.ALREADY_DONE, first.transaction.hex()
+    if block.has(Gate.HELD_KEYS) and (held := books.row(HeldKey, HeldKey.key_of(books, account, once.key))):
+        return Reason.KEY_REUSED, held.text
     return (Reason.KEY_REUSED, "") if is_reused else None
+
+
+def require_free_key(books: Books, block: BlockContext, account: bytes, key: bytes, at_ms: int) -> None:
+    """Refuse with ``key_reused`` if an account's key is held, or has a use that had not expired at ``at_ms``."""
+    if held := books.row(HeldKey, HeldKey.key_of(books, account, key)):
+        raise Refused(Reason.KEY_REUSED, held.text)
+    for period in live_periods(books):
+        page = read_uses(books, block, period, key, signer_of(books, account))
+        if live := drop_expired(books, block, page, min(at_ms, block.time_ms)):
+            raise Refused(Reason.KEY_REUSED, f"transaction {live[0].transaction.hex()[:16]}")
+        if len(page) == MAX_COMPARED_WITH_EXPIRY:  # A full page may hide a live use.
+            raise Refused(Reason.KEY_REUSED)
 
 
 def use_key(books: Books, block: BlockContext, signed: SignedTransaction, once: Once) -> None:

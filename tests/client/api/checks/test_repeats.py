@@ -161,11 +161,14 @@ def test_a_contract_with_the_same_id_and_terms_is_a_repeat(market, p2pledger, tm
     loan |= {"initialExchangeDate": start, "maturityDate": end, "notionalPrincipal": "200", "gracePeriod": "P3D"}
     loan |= {"nominalInterestRate": "3 %", "dayCountConvention": "A360", "contractID": "L-1"}
 
-    def agree(other=BUYER, **changes):
+    def agree(other=BUYER, by=SELLER, **changes):
         terms = Terms.read(loan | changes).encode()
-        return market.ledger.do("agree_contract", by=SELLER, other=other, terms=terms).code
+        return market.ledger.do("agree_contract", by=by, other=other, terms=terms).code
 
     assert [agree(), agree()] == [Reason.OK, Reason.IDENTIFIER_USED]
+    assert agree(statusDate=str(market.today + timedelta(1))) == Reason.IDENTIFIER_USED
+    assert agree(SELLER, by=BUYER, contractRole="RPL") == Reason.IDENTIFIER_USED
+    assert agree(SELLER, by=BUYER) == Reason.OK  # The opposite loan.
     (path := tmp_path / "loan.json").write_text(json.dumps({"terms": loan}))
     again = p2pledger("contract", "agree", path, "--by", SELLER, "--with", BUYER, "-d", market.cluster.directory)
     assert (again.code, "identifier_used" in again.talk + again.data) == (1, True)

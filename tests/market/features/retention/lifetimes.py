@@ -74,7 +74,7 @@ DELETED_WHEN_FINISHED = {
     "confidential": "NoteRow Income PoolFreeze",
     "cross_ledger": "Awaiting OpenTradeOf Usage Refusal",
     "channels": "ChannelRow",
-    "idempotency": "UsedKey KeyPeriod UsedContent",
+    "idempotency": "UsedKey KeyPeriod UsedContent HeldKey",
     "faults": "Parked ParkedFor Backlog",
 }
 """Their rules delete them, with or without retention."""

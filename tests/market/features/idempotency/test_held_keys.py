@@ -1,0 +1,80 @@
+"""One idempotency key pays once across direct calls, approval requests and drafts."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.market.features.idempotency.rules import HeldKey
+from p2pledger.primitives.chain.idempotency import Once, key_digest
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
+from tests.market.features.approvals.requests import requesting
+from tests.market.market_world import CASH, DAY_MS, account, founded
+from tests.market.small_market import key
+
+ALICE, BOB, KEY = account("alice"), account("bob"), key_digest("INV-1")
+PAYMENT = Transfer(ALICE, BOB, CASH, 7)
+
+
+def direct(world, payment=PAYMENT, payer="alice"):
+    body = SignedTransaction.decode(world.signed(payment, payer)).transaction
+    once = Once(KEY, bytes(16), bytes(16), True, b"", world.now_ms, world.now_ms)
+    return replace(body, once=once).sign([key(payer)])
+
+
+def request(world, days=20):
+    world.salt += 1
+    first, *steps = requesting(ALICE, [[PAYMENT]], world.now_ms + days * DAY_MS, world.salt.to_bytes(16))
+    return [replace(first, idempotency_key=KEY), *steps]
+
+
+def execution(requested):
+    return [ExecuteApproved(requested[0].id, ALICE, 1, (key("alice").public_key,)), PAYMENT]
+
+
+def titles(world, *transactions):
+    return [receipt.reason.title for receipt in world.block(*transactions)]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_of_a_direct_call_and_a_request_in_one_block_only_the_first_counts(step):
+    world = founded()
+    assert titles(world, *[direct(world), world.signed(request(world), "alice")][::step]) == ["ok", "key_reused"]
+
+
+def test_a_request_holds_its_key_until_a_week_after_its_deadline():
+    world = founded()
+    world.do(first := request(world), "alice")
+    world.refuse("key_reused", request(world), "alice", rule=f"approval request {first[0].id.hex()[:16]}")
+    assert titles(world, direct(world, Transfer(BOB, ALICE, CASH, 1), "bob")) == ["ok"]
+    world.pass_days(19)
+    assert titles(world, direct(world)) == ["key_reused"]
+    world.do(execution(first), "alice")
+    world.pass_days(7)
+    assert titles(world, direct(world)) == ["key_reused"]
+    world.pass_days(2)
+    assert (titles(world, direct(world)), [*world.books.rows(HeldKey)]) == (["ok"], [])
+
+
+def test_a_request_that_executes_nothing_frees_its_key():
+    world = founded()
+    world.do(rejected := request(world, days=1), "alice")
+    world.do(DecideApproval(rejected[0].id, ALICE, False), "alice")
+    world.do(request(world, days=10), "alice")
+    world.pass_days(9)  # The deletion of the first request leaves the key to the second.
+    assert titles(world, direct(world)) == ["key_reused"]
+    world.pass_days(2)
+    assert titles(world, direct(world)) == ["ok"]
+
+
+def test_a_request_may_have_the_expired_key_of_a_direct_call():
+    world = founded()
+    assert titles(world, direct(world)) == ["ok"]
+    world.pass_days(4)
+    assert titles(world, world.signed(request(world), "alice")) == ["key_reused"]
+    world.do(request(world), "alice", at_ms=world.now_ms + 2 * DAY_MS)
+
+
+def test_a_key_of_another_length_is_refused():
+    world = founded()
+    world.refuse("bad_approval", replace(request(world)[0], idempotency_key=b"short"), "alice")
