@@ -12,7 +12,18 @@ DOCS = REPOSITORY / "docs"
 PACKAGE = REPOSITORY / "p2pledger"
 NATIVE = PACKAGE / "native"
 
-GENERATORS = ("schemas", "numbers", "reasons", "client", "templates", "operations", "commands", "python_api", "tables")
+GENERATORS = (
+    "schemas",
+    "numbers",
+    "reasons",
+    "client",
+    "templates",
+    "operations",
+    "commands",
+    "python_api",
+    "rows",
+    "tables",
+)
 """Code comes before the pages, whose generators import it."""
 
 
