@@ -91,7 +91,7 @@ GENERATED: dict[str, Callable[[], Iterable[str]]] = {
 """Tables that come from the code alone, by the name that marks them in a page."""
 
 DESCRIBED: dict[str, Callable[[str], Iterable[str]]] = {
-    "state-tables": lambda held: described(held, ("table", "name", "key", "value"), numbered(Table)),
+    "state-tables": lambda held: described(held, ("table", "name", "key", "rules"), numbered(Table)),
     "scheduled-tasks": lambda held: described(held, ("kind", "name", "task", "cost"), numbered(DueKind)),
     "views": lambda held: described(
         held, ("view", "arguments", "response"), [(f"`{name}`",) for name in sorted(AUDIENCES)]

@@ -55,7 +55,7 @@ PROTOCOL = Path(__file__).resolve().parents[3] / "docs/reference/protocol/state.
 KEY = b"k" * 32
 POLICY = Policy.of(KEY, threshold=1)
 
-# Each row with the array that docs/reference/protocol/state.md prescribes for it.
+# Each row with the array that docs/reference/protocol/rows.md prescribes for it.
 ROWS = [
     (ParameterRow(7), (1, 7)),
     (Account(POLICY, 3), (1, 3, POLICY.values())),
