@@ -50,8 +50,10 @@ from tests.market.walk.books.customers import Customers
 from tests.market.walk.books.cut_offs import CutOffs
 from tests.market.walk.books.cycles import Cycles
 from tests.market.walk.books.debts import Debts
+from tests.market.walk.books.escrows import escrow_openings
 from tests.market.walk.books.event_order import EventOrder
 from tests.market.walk.books.exchange import Exchange
+from tests.market.walk.books.fixings import Fixings
 from tests.market.walk.books.hash_locks import HashLocks
 from tests.market.walk.books.income import Distribution, Income
 from tests.market.walk.books.instructions import Instructions
@@ -122,6 +124,7 @@ class Auditor:
         self._frozen_stakes = FrozenStakes(self.counts)
         self._stake_amounts = StakeAmounts(self.counts)
         self._hash_locks = HashLocks(self.counts)
+        self._fixings = Fixings(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in HANDLERS.items()}
@@ -201,6 +204,7 @@ class Auditor:
             for book in (self._debts, self._income, self._contracts, self._customers, self._cycles, self._exchange):
                 self._findings += book.task(task)
             self._findings += self._bonuses.task(task)
+            self._findings += self._fixings.task(task)
             if place.rules_version >= 6:
                 self._seizures.task(task)
             if place.rules_version >= 5:
@@ -270,6 +274,7 @@ class Auditor:
             ],
         )
         self._contracts.enter(block)
+        self._fixings.enter(block)
         self._seizures.block(block)
         self._bonuses.block(block)
         for book in (self._debts, self._income, self._customers, self._exchange):
@@ -302,6 +307,7 @@ class Auditor:
         if place.spec.engine == "pos":
             self._findings += self._stake_amounts.block(block)
         self._findings += self._hash_locks.block(block)
+        self._findings += escrow_openings(block, self.counts)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
 
