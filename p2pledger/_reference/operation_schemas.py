@@ -358,6 +358,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("number", 0, 18446744073709551615),
         )),
+        (10, 2, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+            ("list", 0, 32, False, ("text", 1, 32)),
+            ("bytes or nothing", 32),
+        )),
     ),
     40: (  # set_venue
         (1, 0, (
@@ -1227,6 +1234,12 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("number", 0, 1),
         )),
+        (10, 2, (
+            ("bytes", 32, 32),
+            ("number", 0, 1),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+        )),
     ),
     108: (  # substitute_repo
         (4, 0, (
@@ -1298,6 +1311,15 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 16, 16),
             ("number", 0, 18446744073709551615),
         )),
+        (10, 2, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 3),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("list", 0, 32, False, ("text", 1, 32)),
+            ("bytes or nothing", 32),
+        )),
     ),
     117: (  # end_limit
         (4, 0, (
@@ -1368,6 +1390,14 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("text", 1, 16),
             ("bytes", 16, 16),
             ("number", 0, 18446744073709551615),
+        )),
+        (10, 2, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("list", 0, 32, False, ("text", 1, 32)),
+            ("bytes or nothing", 32),
         )),
     ),
     125: (  # allow_partial
@@ -1562,6 +1592,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("bytes", 16, 16),
             ("number", 0, 18446744073709551615),
+        )),
+        (10, 2, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("list", 0, 32, False, ("text", 1, 32)),
+            ("bytes or nothing", 32),
         )),
     ),
     161: (  # set_book
@@ -2001,6 +2038,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 16, 16),
             ("text", 1, 100),
             ("number", 0, 18446744073709551615),
+        )),
+        (10, 2, (
+            ("bytes", 16, 16),
+            ("text", 1, 100),
+            ("number", 0, 18446744073709551615),
+            ("list", 0, 32, False, ("text", 1, 32)),
+            ("bytes or nothing", 32),
         )),
     ),
     202: (  # grant_options

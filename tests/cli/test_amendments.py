@@ -30,7 +30,7 @@ def test_every_route_keeps_the_terms_that_it_does_not_name(cluster, p2pledger, t
 
     ledger.market.set_holder_rules(**RULES, countries="CN,DE").check()
     assert run("--most-holders", "300").code == 0
-    assert run("--countries", "FR", "--draft", file).code == 0
+    assert run("--countries", "CN,DE,FR", "--draft", file).code == 0
     assert "countries" in Draft.load(file).transaction.operations[0].changed_terms
     both = [("set_holder_rules", RULES | {"required": "kyc"}), ("set_holder_rules", RULES | {"most_share_ppm": 5})]
     ledger.all_of(both, once="both").check()
@@ -52,9 +52,12 @@ def test_guardians_keep_their_time_lock(cluster, p2pledger):
     setting = "account", "recovery", "set", "broker-3", "-d", cluster.directory
     assert p2pledger(*setting, "--guardian", "CCDC", "--guardian", "CSDC", "--lock-hours", "99").code == 0
     assert "cannot keep threshold" in p2pledger(*setting, "--guardian", "ICBC").talk
+    alone = *setting, "--guardian", "ICBC", "--threshold", "1"
+    assert "the new guardians would drop" in p2pledger(*alone).talk
     assert p2pledger(*setting, "--may-suspend").code == 0
     kept = cluster.ledger().operation("set_recovery", account="broker-3", may_suspend=False)
     assert (len(kept.guardians), kept.threshold, kept.lock_hours) == (2, 2, 99)
+    assert p2pledger(*alone, "--no-suspend", "--accept-risk").code == 0
 
 
 def test_a_take_signs_its_totals_on_every_route(cluster, p2pledger, tmp_path, monkeypatch):

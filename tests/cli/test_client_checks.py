@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from p2pledger import InvalidInput, P2PLedgerError, sync
+from p2pledger import InvalidInput, P2PLedgerError, accept_risk, sync
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.notation.options import options_for
 from p2pledger.primitives.responses.contract_texts import ContractTexts
@@ -39,8 +39,9 @@ def test_rights_that_make_fractions_need_a_rounding(cluster):
     dates = {"record_day": "2026-03-10", "payment_day": "2026-03-11"}
     with pytest.raises(InvalidInput, match="makes fractions"):
         market.announce_action(**terms, **dates)
-    market.announce_action(**terms, **dates, rounding="down").check()
-    market.announce_action(by="CCDC", salt=bytes(16), payment_day="2026-03-12").check()
+    with accept_risk():
+        market.announce_action(**terms, **dates, rounding="down").check()
+        market.announce_action(by="CCDC", salt=bytes(16), payment_day="2026-03-12").check()
 
 
 def test_no_hash_lock_opens_for_a_beneficiary_that_may_not_hold_the_asset(p2pledger, cluster):
@@ -58,7 +59,7 @@ def test_no_hash_lock_opens_for_a_beneficiary_that_may_not_hold_the_asset(p2pled
 
 
 def test_a_repeated_dividend_is_refused_and_a_special_one_is_confirmed(p2pledger, cluster):
-    line = "asset action announce --by CCDC --kind dividend --asset CND100000017@CSDC --per 1 --money CNY@ICBC"
+    line = "asset action announce --by CSDC --kind dividend --asset CNE100000007@CSDC --per 1 --money CNY@ICBC"
 
     def announce(*more):
         dates = "--record-date", "2026-04-14", "--payment-date", "2026-04-15"

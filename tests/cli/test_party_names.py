@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import typer
 
-from p2pledger import sync
+from p2pledger import accept_risk, sync
 from p2pledger.cli.app import app
 from p2pledger.client import programs
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path
@@ -113,7 +113,8 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
     with sync.connect(market) as ledger:
         entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
-        ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
+        with accept_risk():
+            ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
         ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
         ledger.market.set_book(venue="broker-8", symbol="1", security=BOND, money=CASH, tick="1", lot=1).check()
         samples["order"] = ledger.buy("broker-2", "1", 1, price="1").check().made

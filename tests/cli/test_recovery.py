@@ -85,9 +85,9 @@ def test_the_past_is_read_by_the_keys_and_roles_of_today(cluster: sync.Cluster, 
         assert past_views(old, "broker-3", height) == past_views(auditor, "audit", height) == ["told"] * 2
         with accept_risk():
             old.do("set_policy", account="broker-3", policy=f"1 of {public} version 2").check()
-        everybody.do(
-            "register_party", sponsor="admin", party="audit", name="audit", country="CN", roles="investor"
-        ).check()
+            everybody.do(
+                "register_party", sponsor="admin", party="audit", name="audit", country="CN", roles="investor"
+            ).check()
         assert past_views(auditor, "audit", height) == ["not_entitled"] * 2
         with pytest.raises(NodeRefused, match="no member"):
             old.portal.call(connect_index, old.inner.client)

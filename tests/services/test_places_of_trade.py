@@ -1,6 +1,7 @@
 """A side states its place of trade through every interface, and each interface reports what became of it."""
 
 import re
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -8,6 +9,7 @@ import trio
 
 from p2pledger import InvalidInput, connect
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.api.preparing.own_sides import correction_if_rejected
 from p2pledger.client.api.preparing.places import StatedPlace, read_place
 from p2pledger.primitives.notation.options import options_for
 from p2pledger.primitives.responses.matching import VenueName
@@ -214,6 +216,20 @@ async def test_fix_reads_the_last_market(cluster, tmp_path, p2pledger):
         await fill("T-4", 4, "linked to the firms' trade")
         places = [await place_of(seller, reference) for reference in ("S-1", "3", "S-4")]
         assert places == [(VENUE, "linked"), (VENUE, "linked"), (VENUE, "matched")]
+
+
+async def test_a_messages_correction_does_not_undo_a_clerks(cluster):
+    """ISO 20022 and FIX both restate a side with ``correction_if_rejected``."""
+    await report(cluster, 7, "T-1")
+    async with connect(cluster.directory) as ledger:
+        terms = {"by": BUYER, "counterparty": SELLER, "own_reference": "B-1", "legs": Side("", 7, 10).legs, **DATES}
+        first = await ledger.operation("instruct", **terms)
+        (await ledger.client.transact([first], *await ledger.signing([first]))).check()
+        restated = [await correction_if_rejected(ledger.client, replace(first, otc=True))]
+        later = str(DUE + timedelta(1))
+        (await ledger.market.correct_instruction(instruction=first.id, by=BUYER, settle_day=later)).check()
+        outcome = await ledger.client.transact(restated, *await ledger.signing(restated))
+        assert outcome.reason.title == "terms_differ"
 
 
 @pytest.mark.slow

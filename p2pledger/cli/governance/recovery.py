@@ -86,10 +86,12 @@ def set_guardians(
     none: Annotated[bool, typer.Option("--none", help="Remove all guardians.")] = False,
     *,
     sending: _Sending,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Set the guardians of an account. A later change takes effect only after the current time lock.
 
     A change keeps the terms that are not given. Other guardians need their --threshold.
+    With --guardian, give all guardians; to drop one needs --accept-risk.
 
     \b
     Example: p2pledger account recovery set broker-1 --guardian CCDC --guardian CSDC --guardian ICBC
@@ -102,7 +104,8 @@ def set_guardians(
         fields = {"threshold": "0", "lock_hours": "48", "may_suspend": "off", **fields, "guardians": ""}
     elif guardian:
         fields["guardians"] = _listed(guardian)
-    _send("set_recovery", who, fields, sending, threshold=str(len(guardian or ()) // 2 + 1))
+    with risk_scope(accept_risk):
+        _send("set_recovery", who, fields, sending, threshold=str(len(guardian or ()) // 2 + 1))
 
 
 @app.command()

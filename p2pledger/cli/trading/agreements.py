@@ -13,6 +13,7 @@ import typer
 
 from p2pledger.cli.output import Column, command, counted, list_command, listing, print_list, print_rows, say
 from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.sending import Sending
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, read_view, who_text
 from p2pledger.cli.trading.contract_files import (
@@ -142,6 +143,7 @@ def service(
     ] = None,
     *,
     sending: Sending,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Let the ledger service a bond, with the terms in a file: coupons, instalments and redemption.
 
@@ -158,7 +160,8 @@ def service(
     fields |= {name: str(value) for name, value in options.items() if value is not None}
     if publishers:
         fields["publishers"] = json.dumps(list(filter(None, publishers)))
-    send_operation("service-bond", fields, None, **asdict(sending))
+    with risk_scope(accept_risk):
+        send_operation("service-bond", fields, None, **asdict(sending))
 
 
 @list_command

@@ -92,7 +92,8 @@ def sign(
             hint="A draft file is signed in place",
             code="usage",
         )
-    draft = _known(file, common.directory, common.node, allows_similar=separate, to_sign=True)
+    with risk_scope(accept_risk):
+        draft = _known(file, common.directory, common.node, allows_similar=separate, to_sign=True)
     require_posted_contents(draft)
     if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
@@ -151,8 +152,8 @@ def send(
             confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
             with risk_scope(accept_risk):
                 await confirm_claims(client, draft.transaction.operations)
-            await check_file(client, draft, allows_similar=separate)
-            await require_single_route(client, draft, "file")
+                await check_file(client, draft, allows_similar=separate)
+                await require_single_route(client, draft, "file")
             [earlier] = (await client.lookup([(draft.transaction.valid_until, draft.id)])).lines
             ending = await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
             if earlier and not ending.code:

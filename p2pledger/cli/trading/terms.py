@@ -104,7 +104,6 @@ async def _fetch_versions(
         raise InvalidInput("these fields do not identify a record", hint=hint, code="usage")
     encoded = encode(tuple([field.encode(value) for field, value in zip(key_form, key, strict=True)]))
     answer = await client.view(AmendedTerms, AMENDED_TERMS_VIEW, not is_operation, kind.code, encoded)
-    statuses: dict[tuple[bytes, ...], str] = {(encode(int(each)),): each.name.lower() for each in LinkStatus}
     form, versions = term_fields(kind), []
     for version in answer.statement.versions:
         values = dict(zip(key_names, key, strict=True))
@@ -112,5 +111,9 @@ async def _fetch_versions(
             with suppress(PeerFault):  # Such as a founder's empty country.
                 stored = decode(data, limit_bytes=len(data), what=term.name)
                 values[term.name] = term.read(Fields((stored,), what=term.name, count=1))
-        versions.append((values, statuses.get(version[len(form) :], "")))
+        status = LinkStatus.OPEN
+        for state in version[len(form) :]:
+            parts = Fields(decode(state, limit_bytes=len(state), what="state"), what="state", count=2)
+            status = LinkStatus(parts.integer("status", most=max(LinkStatus)))
+        versions.append((values, "" if status is LinkStatus.OPEN else status.name.lower()))
     return versions

@@ -13,7 +13,7 @@ import hashlib
 import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import asdict, dataclass, field
 from datetime import timedelta
 from pathlib import Path
@@ -24,6 +24,7 @@ import trio
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.access.remote import decimals_of
 from p2pledger.client.api.checks.confirmed_terms import with_confirmed_terms
+from p2pledger.client.api.checks.upgrade_risks import accept_risk
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.amendments import build_amendment
 from p2pledger.client.api.preparing.book_names import with_trading_fields
@@ -279,8 +280,7 @@ class _Player:
 
     # --- transactions -------------------------------------------------------------------------------------------------
 
-    async def _act(self, step: Step, act: Act) -> tuple[str, str, int, bool, str, str]:
-        client = await self._client(act.by)
+    async def _build_operations(self, client: Client, step: Step, act: Act) -> list[Operation]:
         operations: list[Operation] = []
         for number, call in enumerate(act.calls):
             given, _ = with_offsets(call.operation, self._expanded(call.fields), self._now_ms)
@@ -293,7 +293,12 @@ class _Player:
             else:
                 operations.append(parse_operation(call.operation, given, names, salt))
         operations = await with_confirmed_terms(client, operations, [call.fields for call in act.calls])
-        operations = await with_expected_terms(client, operations, is_draft=False)
+        return await with_expected_terms(client, operations, is_draft=False)
+
+    async def _act(self, step: Step, act: Act) -> tuple[str, str, int, bool, str, str]:
+        client = await self._client(act.by)
+        with accept_risk() if act.accepts_risk else nullcontext():
+            operations = await self._build_operations(client, step, act)
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)
         begun = time.monotonic()

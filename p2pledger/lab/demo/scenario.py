@@ -127,6 +127,7 @@ class Act:
     expect: str
     rule: str = ""
     measure: str = ""
+    accepts_risk: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,7 +294,7 @@ _SCENARIO_KEYS: Final = (
 )  # fmt: skip
 _ACT_KEYS: Final = (
     "title", "chapter", "by", "sign", "operation", "operations", "fields", "expect", "rule", "save",
-    "measure",
+    "measure", "accept_risk",
 )  # fmt: skip
 _ADVANCE_KEYS: Final = ("title", "chapter", "advance")
 _LOOK_KEYS: Final = ("title", "chapter", "look", "of", "expect", "within_s")
@@ -406,7 +407,8 @@ class _Reader:
         self.saved.update(call.save for call in calls if call.save)
         if expect == OK:
             self.people.update(call.save for call in calls if call.save and call.operation == "open")
-        return Act(by, sign, calls, expect, self.value(table, "rule", str, ""), self.value(table, "measure", str, ""))
+        rule, measure = self.value(table, "rule", str, ""), self.value(table, "measure", str, "")
+        return Act(by, sign, calls, expect, rule, measure, self.value(table, "accept_risk", bool, False))
 
     def call(self, row: Mapping[str, Any]) -> Call:
         operation = self.one_of(self.value(row, "operation", str), self.operations, "operation", "unknown_operation")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -19,7 +19,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.cross_ledger import CrossLeg, PartDigest, TradeVote
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 
@@ -73,6 +73,7 @@ class LedgerLink(PartRow):
     ``set_epochs``     the first epoch of each stored ``ForeignSet``; the last one serves up to ``epoch``
     ``min_epoch``      headers of earlier epochs are stale
     ``checkpoint_ms``  the foreign ledger's ``Checkpoint`` for this one
+    ``reseatings``     the number of votes that have replaced the validators, since relays change these too
     """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
@@ -92,6 +93,7 @@ class LedgerLink(PartRow):
     epoch: int
     height: int
     checkpoint_ms: int
+    reseatings: Annotated[int, since(10)] = 0
 
     def state_at(self, time_ms: int) -> str:
         """Return the link's state at a time: ``live``, ``lapsed`` (trust period over), ``frozen`` or ``closed``."""

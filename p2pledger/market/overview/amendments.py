@@ -13,20 +13,24 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.certificates import class_of
 from p2pledger.market.conditions.claims import Claim, HolderRules, topic_key
 from p2pledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.market.conditions.instruments import InstrumentRow
+from p2pledger.market.conditions.instruments import Accreditation, InstrumentRow
+from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.conditions.markets import market_of, member_of, operator_of
 from p2pledger.market.conditions.money import Money
 from p2pledger.market.conditions.restrictions import restriction_of
+from p2pledger.market.features.cap_table.classes import PoolRow, pool_key
 from p2pledger.market.features.channels.rows import ChannelRow
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.market.features.exchange.rows import BookRow
-from p2pledger.market.features.governance.amendments import CHANGE_TERMS, permission_terms
+from p2pledger.market.features.governance.amendments import CHANGE_TERMS, permission_terms, role_numbers
+from p2pledger.market.features.instruments.face_values import FaceValueRow
 from p2pledger.market.features.links.rules import Link, link_key
 from p2pledger.market.features.recovery.rules import GuardiansChange, guardians_of
 from p2pledger.market.features.repo.rows import AgreementRow
 from p2pledger.market.features.restrictions.views import visible_founders
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
+from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of
 from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
@@ -35,16 +39,18 @@ from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
 from p2pledger.primitives.market.calendars import SetCalendar
-from p2pledger.primitives.market.cap_table import SetShareClass
+from p2pledger.primitives.market.cap_table import SetOptionPool, SetShareClass
 from p2pledger.primitives.market.channels import OpenChannel
 from p2pledger.primitives.market.contracts import AgreeMargin
-from p2pledger.primitives.market.fails import AllowPartial, SetFailRules
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.face_values import SetFaceValue
+from p2pledger.primitives.market.fails import AllowPartial, AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction
-from p2pledger.primitives.market.instruments import Describe, SetHolderRules
+from p2pledger.primitives.market.instruments import Accredit, Describe, SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.money import AuthoriseMoney, LockedTrades, Quarantine
 from p2pledger.primitives.market.netting import JoinMarket, SetNetting
-from p2pledger.primitives.market.parties import IssueClaim, RegisterParty, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import IssueClaim, RegisterParty, SetPermission
 from p2pledger.primitives.market.recovery import SetRecovery
 from p2pledger.primitives.market.repos import AgreeRepoTerms, agreement_id
 from p2pledger.primitives.market.restrictions import RestrictTransfers
@@ -65,8 +71,7 @@ def _terms_in(row: Any) -> Sequence[object]:
 def _party(books: Books, party: bytes) -> Sequence[object]:
     if (row := books.row(Party, party)) is None:
         return ()
-    roles = sorted(RoleNumber[role.upper()] for role in row.roles)
-    return (SimpleNamespace(name=row.name, lei=row.lei, country=row.country, roles=roles),)
+    return (SimpleNamespace(name=row.name, lei=row.lei, country=row.country, roles=role_numbers(row.roles)),)
 
 
 def _guardians(books: Books, account: bytes) -> Sequence[object]:
@@ -145,13 +150,33 @@ def _claim(books: Books, issuer: bytes, subject: bytes, topic: str) -> Sequence[
     return if_present(books.row(Claim, subject + topic_key(topic) + issuer))
 
 
+def _limit(books: Books, grantor: bytes, account: bytes, kind: LimitKind, asset: bytes) -> Sequence[object]:
+    row = books.row(LimitRow, limit_key(kind, account, asset, grantor))
+    return (row,) if row is not None and row.is_active and row.grantor == grantor else ()
+
+
+def _mandate(books: Books, account: bytes, calendar: str, money: bytes) -> Sequence[object]:
+    """A penalty gives its debtor a row without a limit, which must not count as a change."""
+    row = books.row(Mandate, Mandate.key(mandate_id(account, calendar, money)))
+    return (row,) if row is not None and row.daily_limit else ()
+
+
+def _option_pool(books: Books, asset: bytes, name: str) -> Sequence[object]:
+    if (share := class_of(books, asset)) is None:
+        return ()
+    row = books.row(PoolRow, pool_key(share.company, name))
+    return (row.terms,) if row is not None and row.terms.asset == asset else ()
+
+
 PRESENT_TERMS: Final[Mapping[type[Any], TermsReader]] = {
+    Accredit: lambda books, issuer: if_present(books.row(Accreditation, issuer)),
     AgreeLink: _link,
     AgreeMargin: _margin,
     AgreeRepoTerms: _repo_terms,
     AllowPartial: _consent,
     AnnounceAction: _action,
     AuthoriseMoney: lambda books, asset: if_present(books.row(Money, asset)),
+    AuthorisePenalties: _mandate,
     CorrectInstruction: _instruction,
     Describe: lambda books, asset: if_present(books.row(InstrumentRow, asset)),
     IssueClaim: _claim,
@@ -163,9 +188,12 @@ PRESENT_TERMS: Final[Mapping[type[Any], TermsReader]] = {
     ServiceBond: _bond,
     SetBook: _book,
     SetCalendar: lambda books, name: if_present(books.row(CalendarRow, calendar_key(name))),
+    SetFaceValue: lambda books, asset: if_present(books.row(FaceValueRow, FaceValueRow.key(asset))),
     SetFailRules: lambda books, calendar: if_present(fail_rules_of(books, calendar)),
     SetHolderRules: lambda books, asset: if_present(books.row(HolderRules, asset)),
+    SetLimit: _limit,
     SetNetting: lambda books, market: if_present(market_of(books, market)),
+    SetOptionPool: _option_pool,
     SetPermission: permission_terms,
     SetRecovery: _guardians,
     SetShareClass: lambda books, asset: _terms_in(class_of(books, asset)),
@@ -210,7 +238,7 @@ def _reads_membership(read: Reading, account: bytes, name: str) -> object:
     return read.scope.may_read_any((account,) if market is None else (account, operator_of(read.books, market)))
 
 
-def _reads_share_class(read: Reading, asset: bytes) -> object:
+def _reads_share_class(read: Reading, asset: bytes, *_: object) -> object:
     row = class_of(read.books, asset)
     return row is None or read.scope.may_read(row.company, asset)
 
@@ -238,11 +266,13 @@ _MAY_READ: Final[Mapping[type[Any], Callable[..., object]]] = {
     RegisterParty: _reads_party,
     RestrictTransfers: _reads_restrictions,
     ServiceBond: _reads_bond,
-    SetShareClass: _reads_share_class,
-    **dict.fromkeys((AllowPartial, AnnounceAction, OpenChannel, SetRecovery), _reads_account),
-    **dict.fromkeys((AgreeRepoTerms, IssueClaim), _reads_either_account),
-    **dict.fromkeys((AgreeLink, SetHolderRules, SetNetting, SetPermission, *CHANGE_TERMS), _is_member),
-    **dict.fromkeys((AuthoriseMoney, Describe, Quarantine, SetBook, SetCalendar, SetFailRules), _is_anybody),
+    **dict.fromkeys((SetOptionPool, SetShareClass), _reads_share_class),
+    **dict.fromkeys((AllowPartial, AnnounceAction, AuthorisePenalties, OpenChannel, SetRecovery), _reads_account),
+    **dict.fromkeys((AgreeRepoTerms, IssueClaim, SetLimit), _reads_either_account),
+    **dict.fromkeys((Accredit, AgreeLink, SetHolderRules, SetNetting, SetPermission, *CHANGE_TERMS), _is_member),
+    **dict.fromkeys(
+        (AuthoriseMoney, Describe, Quarantine, SetBook, SetCalendar, SetFaceValue, SetFailRules), _is_anybody
+    ),
 }
 """(read, the fields of the key): whether the reader may know a record's terms, as in the views that show them."""
 ARGUMENTS: Final = (Switch("is_change"), Number("code"), Blob("key", 1, MAX_QUERY_BYTES))

@@ -12,11 +12,12 @@ from p2pledger.market.features.repo.rows import AgreementRow, RepoRow
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields, encode
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.repos import OpenRepo, SubstituteRepo, agreement_id
+from p2pledger.primitives.market.repos import Adjusted, OpenRepo, RepriceRepo, SubstituteRepo, agreement_id
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.amendments import MAX_QUERY_BYTES, ExpectedTerms
 
@@ -34,6 +35,9 @@ def expected_terms(read: Reading, fields: Fields) -> ExpectedTerms:
             return ExpectedTerms(encode(_with_cash(read, operation).values()))
         case SubstituteRepo():
             return ExpectedTerms(encode(_with_units(read, operation).values()))
+        case RepriceRepo():
+            is_in_force = read.block.has(Gate.GUARDED_AMENDMENTS)
+            return ExpectedTerms(encode((_with_result(read, operation) if is_in_force else operation).values()))
     raise NoView("bad_arguments", "this operation has no expected terms")
 
 
@@ -61,11 +65,29 @@ def _with_cash(read: Reading, repo: OpenRepo) -> OpenRepo:
 
 
 def _with_units(read: Reading, substitution: SubstituteRepo) -> SubstituteRepo:
-    row = read.books.row(RepoRow, RepoRow.key(substitution.repo))
-    if row is None or not read.scope.may_read_any((row.seller, row.buyer)):
-        raise NoView("no_price", "there is no such repo that you may read")
+    row = _readable_repo(read, substitution.repo)
     price = _collateral_price(read, row.agreement, substitution.asset, is_new=False)
     return replace(substitution, units=_in_range(ceil(row.cash / price)))
+
+
+def _with_result(read: Reading, repricing: RepriceRepo) -> RepriceRepo:
+    row = _readable_repo(read, repricing.repo)
+    if repricing.adjust is Adjusted.COLLATERAL:
+        price = _collateral_price(read, row.agreement, row.asset, is_new=False)
+        return replace(repricing, asset=row.asset, amount=_in_range(ceil(row.cash / price)))
+    agreement = read.books.row(AgreementRow, AgreementRow.key(row.agreement))
+    try:
+        cash = Prices(read.books, read.block, agreement.terms).worth_of(row) if agreement else 0
+    except Refused as refusal:
+        raise NoView("no_price", f"there is no usable price: {refusal.rule}") from None
+    return replace(repricing, asset=row.money, amount=_in_range(cash))
+
+
+def _readable_repo(read: Reading, identifier: bytes) -> RepoRow:
+    row = read.books.row(RepoRow, RepoRow.key(identifier))
+    if row is None or not read.scope.may_read_any((row.seller, row.buyer)):
+        raise NoView("no_price", "there is no such repo that you may read")
+    return row
 
 
 def _collateral_price(read: Reading, agreement: bytes, asset: bytes, *, is_new: bool) -> Fraction:

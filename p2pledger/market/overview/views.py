@@ -23,6 +23,7 @@ from p2pledger.market.overview import (
     expected_terms,
     holdings,
     identifiers,
+    open_actions,
     open_trades,
     routes,
     settled,
@@ -92,6 +93,12 @@ _ALL: Final = (
     View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
     View("amended_terms", amendments.amended_terms, amendments.ARGUMENTS, Tells.OWN),
     View("expected_terms", expected_terms.expected_terms, (Blob("operation", 1, MAX_QUERY_BYTES),), Tells.OWN),
+    View(
+        "open_actions",
+        open_actions.open_actions,
+        (AssetName("asset"), Reference("action", optional=True)),
+        Tells.PUBLIC,
+    ),
     *(each for feature in FEATURES for each in feature.views),
 )
 

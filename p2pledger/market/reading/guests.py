@@ -27,7 +27,7 @@ GUEST_VIEWS: Final = frozenset(
     {
         *("directory", "nearest_party", "signers", "readers", "retirement"),
         *("default_calendar", "fail_rules", "cash_tolerances"),
-        *("face_values", "restrictions", "actions", "actions_page", "reorganisation"),
+        *("face_values", "restrictions", "actions", "actions_page", "open_actions", "reorganisation"),
         *("offerings", "offering", "campaign", "votes", "vote"),
         *("books", "book", "book_terms", "book_status"),
         *("pools", "pool", "rscoin_monies", "rscoin"),

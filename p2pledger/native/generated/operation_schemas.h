@@ -420,7 +420,15 @@ static const struct field FIELDS_39_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_39[] = {{FIELDS_39_0, 1, 3, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_39_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_39[] = {{FIELDS_39_0, 1, 3, 0}, {FIELDS_39_1, 10, 5, 2}, {NULL, 0, 0, 0}};
 
 /* set_venue */
 static const struct field FIELDS_40_0[] = {
@@ -1478,7 +1486,13 @@ static const struct field FIELDS_107_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_NUMBER, 0, 0, 1},
 };
-static const struct schema SCHEMAS_107[] = {{FIELDS_107_0, 4, 2, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_107_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_107[] = {{FIELDS_107_0, 4, 2, 0}, {FIELDS_107_1, 10, 4, 2}, {NULL, 0, 0, 0}};
 
 /* substitute_repo */
 static const struct field FIELDS_108_0[] = {
@@ -1571,7 +1585,17 @@ static const struct field FIELDS_116_0[] = {
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_116[] = {{FIELDS_116_0, 4, 5, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_116_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_116[] = {{FIELDS_116_0, 4, 5, 0}, {FIELDS_116_1, 10, 7, 2}, {NULL, 0, 0, 0}};
 
 /* end_limit */
 static const struct field FIELDS_117_0[] = {
@@ -1665,7 +1689,16 @@ static const struct field FIELDS_124_0[] = {
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_124[] = {{FIELDS_124_0, 4, 4, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_124_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_124[] = {{FIELDS_124_0, 4, 4, 0}, {FIELDS_124_1, 10, 6, 2}, {NULL, 0, 0, 0}};
 
 /* allow_partial */
 static const struct field FIELDS_125_0[] = {
@@ -1908,7 +1941,15 @@ static const struct field FIELDS_159_0[] = {
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_159[] = {{FIELDS_159_0, 7, 3, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_159_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_159[] = {{FIELDS_159_0, 7, 3, 0}, {FIELDS_159_1, 10, 5, 2}, {NULL, 0, 0, 0}};
 
 /* set_book */
 static const struct field FIELDS_161_0[] = {
@@ -2420,7 +2461,15 @@ static const struct field FIELDS_201_0[] = {
     {FIELD_TEXT, 0, 1, 100},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_201[] = {{FIELDS_201_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_201_1[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 100},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_201[] = {{FIELDS_201_0, 5, 3, 0}, {FIELDS_201_1, 10, 5, 2}, {NULL, 0, 0, 0}};
 
 /* grant_options */
 static const struct field FIELDS_202_0[] = {

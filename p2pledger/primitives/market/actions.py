@@ -158,7 +158,7 @@ class ServiceBond(Operation):
     command = Command("tx raw service-bond", "See 'contract service'.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True
-    amends = Amends(key=("asset",), own=("by",))
+    amends = Amends(key=("asset",), own=("by",), lists=("publishers",))
 
     by: Account
     """The issuer's account from which payments are drawn."""

@@ -97,7 +97,7 @@ class SetCalendar(Operation):
         key=("name",),
         own=("by",),
         depends=(("offset_changes", "utc_offset"),),
-        lists=("holidays", "working_days", "half_days", "cash_tolerances"),
+        lists=("weekend", "holidays", "working_days", "half_days", "cash_tolerances"),
     )
 
     by: Account

@@ -148,12 +148,15 @@ class SetOptionPool(Operation):
     rules_version: ClassVar[int] = 5
     article = _CAP_TABLES_ARTICLE
     command = Command("captable pool", "Create or resize an option pool.")
+    amends = Amends(key=("asset", "name"))
 
     asset: AssetName
     name: Annotated[str, within(1, 100)]
     """The name of the pool or plan."""
     reserved: Amount
     """The pool's total size in shares, including those already granted or exercised."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -138,8 +138,11 @@ class AdmitMember(Change):
 class SetRoles(Change):
     code = 3
     asks = (Question.MEMBERS,)
+    amends = Amends(key=("member",), lists=("roles",))
     member: Account
     roles: _Roles
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,7 +199,7 @@ class SetPermission(Change):
 
     code = 10
     asks = (Question.PERMISSIONS,)
-    amends = Amends(key=("name",))
+    amends = Amends(key=("name",), lists=("operations",))
     name: Annotated[str, within(1, 32)]
     effect: Effect
     role: RoleNumber
@@ -222,16 +225,22 @@ class DropPermission(Change):
 class SetArticle(Change):
     code = 12
     asks = (Question.PERMISSIONS,)
+    amends = Amends(key=("name",), lists=("roles",))
     name: _Name
     roles: _Roles
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
 class SetBylaw(Change):
     code = 13
     asks = (Question.GOVERNANCE,)
+    amends = Amends(key=("name",))
     name: _Name
     text: Annotated[str, within(0, 4_000)] = ""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,7 @@ class OpenChannel(Operation):
     rules_version: ClassVar[int] = 6
     article = _CHANNELS_ARTICLE
     command = Command("party channel open", "Open a channel, or replace its writers and readers.", after="entries")
-    amends = Amends(key=("owner", "channel"))
+    amends = Amends(key=("owner", "channel"), lists=("writers", "readers"))
 
     owner: Account
     """The party that owns the channel. It may always write and read."""

@@ -9,9 +9,10 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.forms import Operation, within
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
 
 
 class LimitKind(IntEnum):
@@ -44,6 +45,7 @@ class SetLimit(Operation):
     article = _LIMITS_ARTICLE
     command = Command("market credit set-limit", "Set or change a credit line or a limit.")
     work = Work(800)
+    amends = Amends(key=("grantor", "account", "kind", "asset"))
 
     grantor: Account
     """The broker, venue or counterparty; for a trust limit the account itself."""
@@ -54,6 +56,8 @@ class SetLimit(Operation):
     asset: AssetName
     limit: Amount
     """The most that the account may owe in open trades or, for a trust limit, hold. 0 stops new trades."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,7 +68,7 @@ class SetFailRules(Operation):
         25, "who keeps a calendar sets its rules for fails", roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE)
     )
     command = Command("market penalties set-rules", "Set penalty rates, retries and the buy-in day.")
-    amends = Amends(key=("calendar",), own=("by", "securities"))
+    amends = Amends(key=("calendar",), own=("by", "securities"), lists=("publishers", "rates"))
 
     by: Account
     """The calendar's creator."""
@@ -103,6 +103,7 @@ class AuthorisePenalties(Operation):
     article = _PARTS_AND_PENALTIES_ARTICLE
     command = Command("market penalties authorise", "Authorise direct debits for penalties.")
     winds_down = True
+    amends = Amends(key=("account", "calendar", "money"))
 
     account: Account
     """The account to debit."""
@@ -112,6 +113,8 @@ class AuthorisePenalties(Operation):
     """The money of the market's penalties."""
     daily_limit: Amount
     """The most that may be debited in one day. 0 ends the mandate."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,7 +70,7 @@ class Describe(Operation):
     rules_version: ClassVar[int] = 1
     article = OWN_REGISTER_ARTICLE
     command = Command("asset describe", "Set an instrument's reference data.")
-    amends = Amends(key=("asset",), own=("by",))
+    amends = Amends(key=("asset",), own=("by",), lists=("documents",))
 
     by: Account
     """The depository of the asset's register."""
@@ -131,6 +131,7 @@ class Accredit(Operation):
     command = Command("party accredit", "Accredit an issuer until a given time.")
     work = Work(800)
     runs_in_stop = True
+    amends = Amends(key=("issuer",), own=("by",))
 
     by: Account
     """A regulator, an operator or a depository."""
@@ -138,6 +139,8 @@ class Accredit(Operation):
     """The party to accredit."""
     until_ms: TimeMs
     """The end of the accreditation."""
+    changed_terms: ChangedTerms = ()
+    replaced_digest: ReplacedDigest = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +175,7 @@ class SetHolderRules(Operation):
     rules_version: ClassVar[int] = 1
     article = OWN_REGISTER_ARTICLE
     command = Command("asset set-holder-rules", "Restrict who may hold an asset, and how much.")
-    amends = Amends(key=("asset",), own=("by",), lists=("required", "refused"))
+    amends = Amends(key=("asset",), own=("by",), lists=("required", "refused", "countries"))
 
     by: Account
     """The depository of the asset's register."""

@@ -37,7 +37,7 @@ class SetNetting(Operation):
     rules_version: ClassVar[int] = 4
     article = _NETTING_ARTICLE
     command = Command("netting set", "Set a market's settlement mode and cycles.")
-    amends = Amends(key=("market",), own=("by",), lists=("eligible",))
+    amends = Amends(key=("market",), own=("by",), lists=("times", "eligible", "publishers"))
 
     by: Account
     """The creator of the market's calendar."""

@@ -130,7 +130,7 @@ class RegisterParty(Operation):
     command = Command("party register", "Register a party, or change its entry.", after="list")
     work = Work(1_500)
     runs_in_stop = True
-    amends = Amends(key=("party",), own=("sponsor",))
+    amends = Amends(key=("party",), own=("sponsor",), lists=("roles",))
 
     sponsor: Account
     """The operator or depository that registers the party."""
@@ -246,7 +246,7 @@ class SetPermission(Operation):
     command = Command("party permissions set", "Allow or deny operations.")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
-    amends = Amends(key=("name",), own=("by",))
+    amends = Amends(key=("name",), own=("by",), lists=("operations",))
 
     by: Account
     """An operator, or the depository of ``register``."""

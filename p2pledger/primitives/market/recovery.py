@@ -34,7 +34,7 @@ class SetRecovery(Operation):
     command = Command("tx raw set-recovery", "See 'account recovery set'.", after="issue-imported")
     runs_in_stop = True
     winds_down = True
-    amends = Amends(key=("account",), depends=(("threshold", "guardians"),))
+    amends = Amends(key=("account",), depends=(("threshold", "guardians"),), lists=("guardians",))
 
     account: Account
     """The account to protect."""

@@ -67,7 +67,7 @@ class AgreeRepoTerms(Operation):
     rules_version: ClassVar[int] = 4
     article = _REPOS_ARTICLE
     command = Command("repo agree-terms", "Make or amend a master agreement; do this first.")
-    amends = Amends(key=("by", "other", "money"), lists=("eligible",))
+    amends = Amends(key=("by", "other", "money"), lists=("eligible", "publishers"))
 
     by: Account
     """One side of the agreement."""
@@ -179,10 +179,16 @@ class RepriceRepo(Operation):
     command = Command("repo reprice", "Adjust cash or collateral to today's price.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True
+    expects = ("asset", "amount")
+    is_market_priced = True
 
     repo: Reference
     adjust: Adjusted = Adjusted.CASH
     """Whether the cash or the collateral changes."""
+    asset: Annotated[AssetName, OPTIONAL, since(10)] = b""
+    """The money or the collateral, whichever changes. Clients fill it in for a draft."""
+    amount: Annotated[Amount, since(10)] = 0
+    """The repo's cash or collateral afterwards. If it is given, a price that leads to another amount is refused."""
 
 
 @dataclass(frozen=True, slots=True)

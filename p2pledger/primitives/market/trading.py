@@ -122,7 +122,7 @@ class SetBook(Operation):
     rules_version: ClassVar[int] = 5
     article = _RUNNING_BOOKS_ARTICLE
     command = Command("book set", "As a venue, list a security or change a book's terms.", after="trades")
-    amends = Amends(key=("venue", "symbol"), own=("reference_price",))
+    amends = Amends(key=("venue", "symbol"), own=("reference_price",), lists=("timetable",))
 
     venue: Account
     """The venue that runs the book."""

@@ -33,6 +33,7 @@ SMALL_VIEWS: Final = (
     "application_result",
     "amended_terms",
     "expected_terms",
+    "open_actions",
 )
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 

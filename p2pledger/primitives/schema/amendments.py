@@ -14,8 +14,8 @@ force.
 A record usually has one *version* of its terms. It has two if a term has no single value to keep, such as guardians
 with a pending change. The author must name the terms in which the versions differ.
 
-If an amendment would also put a stopped record back in force, the version ends with that status (``Inactive``). So the
-digest covers it, and a late amendment does not reopen a link that was closed meanwhile.
+If an amendment overwrites more than the terms, the version ends with that state (``WithState``). So the digest covers
+it, and a late amendment neither reopens a link that was closed meanwhile nor restores its former validators.
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ TermVersions: TypeAlias = tuple[tuple[bytes, ...], ...]
 """The versions of a record's terms, each with the encoded value of every term. It is empty without a record."""
 
 
-class Inactive(NamedTuple):
-    """The terms of a record that is out of force until it is amended, and the number of its status."""
+class WithState(NamedTuple):
+    """The terms of a record, and the numbers that describe whatever else an amendment would overwrite."""
 
     terms: object
-    status: int
+    state: tuple[int, ...]
 
 
 @cache_per_class
@@ -83,14 +83,14 @@ def key_of(amendment: Any) -> tuple[Any, ...]:
 
 
 def encode_terms(kind: type[Any], versions: Iterable[object]) -> TermVersions:
-    """Encode versions of a record. Each is a row or an amendment, with an attribute for every term, or Inactive."""
+    """Encode versions of a record. Each is a row or an amendment, with an attribute for every term, or WithState."""
     terms = term_fields(kind)
     return tuple([_encode_version(terms, each) for each in versions])
 
 
 def _encode_version(terms: SchemaFields, version: object) -> tuple[bytes, ...]:
-    if isinstance(version, Inactive):
-        return (*_encode_version(terms, version.terms), encode(version.status))
+    if isinstance(version, WithState):
+        return (*_encode_version(terms, version.terms), encode(version.state))
     return tuple([encode(term.encode(getattr(version, term.name))) for term in terms])
 
 

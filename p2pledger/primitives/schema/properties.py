@@ -76,8 +76,8 @@ class Amends(NamedTuple):
     ``own``      the fields that concern only the amendment itself, such as its sender. All other fields are terms
     ``depends``  pairs of a term and another that gives it its meaning, such as an amount and its asset. If the second
                  changes, the first must be named too, unless it is zero or empty
-    ``lists``    the terms that are lists to which users add, and whose items protect somebody. A client does not drop
-                 an item because a new list omits it (``client/api/preparing/amendments.py``)
+    ``lists``    the terms that are lists to which users add. A client does not drop an item because a new list omits
+                 it (``client/api/preparing/amendments.py``)
     """
 
     key: tuple[str, ...]

@@ -16,6 +16,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
+from p2pledger.client.api.preparing.amendments import describe_dropped_items
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
@@ -237,6 +238,9 @@ class Plan:
         self._tables[Table.CALENDARS].setdefault(calendar_key(name), replace(NO_CALENDAR, owner=by, name=name).encode())
 
     def _guarded(self, amendment: _AmendmentT, present: TermVersions) -> _AmendmentT:
+        """Raise BadCell for a list that omits present items, unless the run prunes."""
+        for loss in () if self._prune else describe_dropped_items(amendment, present, self._names, self._market.now_ms):
+            raise BadCell("", f"{loss}. Give all its items, or remove them with --prune")
         is_possible = Gate.GUARDED_AMENDMENTS.applies(self._market.rules_version)
         return with_guard(amendment, present) if is_possible else amendment
 

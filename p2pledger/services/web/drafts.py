@@ -11,11 +11,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from itertools import product
 from typing import Annotated, Any, Final
 
+from p2pledger.client.api.checks import upgrade_risks
 from p2pledger.client.api.checks.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.checks.order_disclosure import restrictive_orders
 from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable
@@ -151,10 +153,12 @@ async def draft_file(errand: Errand, id: Digest) -> File:
     return await errand.look(lambda look: File(f"{id.hex()[:16]}.draft", _one(errand, look, id).draft.encode()))
 
 
-async def propose(errand: Errand) -> DraftAnswer:
+async def propose(errand: Errand, accept_risk: bool = False) -> DraftAnswer:
     """Add a draft, as a draft file or as JSON operations. It needs the token or signature of a signer. A copy of a
-    stored draft adds its signatures."""
-    return await add_draft(errand)
+    stored draft adds its signatures. Operations with a risk, such as a list that drops an item, are refused unless
+    ``accept_risk`` is true."""
+    with upgrade_risks.accept_risk() if accept_risk else nullcontext():
+        return await add_draft(errand)
 
 
 async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
@@ -319,7 +323,8 @@ async def send(
     draft = await errand.look(stored)
     signed, batches = draft.signed, encode_deals(draft.transaction.operations)
     client = await errand.desk.client()
-    await require_single_route(client, draft, "file")
+    with upgrade_risks.accept_risk() if accept_risk else nullcontext():
+        await require_single_route(client, draft, "file")
     if batches and not separate:
         errand.require_height(await client.final_height())  # The index may lack the newest booking.
         await errand.look(require_new)

@@ -11,6 +11,7 @@ import trio
 from p2pledger.client.api.checks.upgrade_risks import accept_risk
 from p2pledger.client.api.preparing.amendments import build_amendment, fetch_terms
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.conditions.rulebook import BOOK
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView
@@ -19,12 +20,14 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, ServiceBond
 from p2pledger.primitives.market.calendars import CashTolerance, HalfDay, Lateness, OffsetChange, SetCalendar
-from p2pledger.primitives.market.cap_table import SetShareClass
+from p2pledger.primitives.market.cap_table import SetOptionPool, SetShareClass
 from p2pledger.primitives.market.channels import OpenChannel
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible
-from p2pledger.primitives.market.fails import AllowPartial, PenaltyRate, SetFailRules
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.face_values import SetFaceValue
+from p2pledger.primitives.market.fails import AllowPartial, AuthorisePenalties, PenaltyRate, SetFailRules
 from p2pledger.primitives.market.instructions import CorrectInstruction, Leg
-from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules, SetVenue
+from p2pledger.primitives.market.instruments import Accredit, Describe, Nature, SetHolderRules, SetVenue
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.money import AuthoriseMoney, LockedTrades, MoneyKind, Quarantine
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
@@ -44,7 +47,7 @@ from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.notation.operations import format_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ViewAnswer
-from p2pledger.primitives.schema.amendments import key_of
+from p2pledger.primitives.schema.amendments import key_of, term_fields
 from p2pledger.primitives.schema.forms import Operation, schema_of
 from p2pledger.primitives.text.dates import NO_OFFSET
 from p2pledger.primitives.text.rates import read_rate
@@ -121,7 +124,9 @@ def amend(world, record, *terms, reader="alice", earlier=(), may_drop=True):
 
 
 def terms_of(world, record):
-    return trio.run(fetch_terms, Client(world), type(record), key_of(record))
+    """Return the versions of a record's terms, without the state that a link adds."""
+    versions = trio.run(fetch_terms, Client(world), type(record), key_of(record))
+    return tuple(version[: len(term_fields(type(record)))] for version in versions)
 
 
 def send(world, record, *signers):
@@ -341,6 +346,27 @@ CASES = (
         "security money quoted_per",
         ((SetVenue(CSDC, SHARE, SSE, True), "csdc"),),
     ),
+    Case(SetLimit(BROKER, ALICE, LimitKind.CREDIT, CASH, 900), "broker alice", {"limit": 0}),
+    Case(Accredit(OPERATOR, ISSUER, LATER_MS), "operator", {"until_ms": LATER_MS + DAY_MS}),
+    Case(
+        AuthorisePenalties(ALICE, "ONE", CASH, 500),
+        "alice",
+        {"daily_limit": 70},
+        before=((SetFailRules(OPERATOR, "ONE", CASH, (AUDITOR,)), "operator"),),
+    ),
+    Case(
+        SetOptionPool(COMMON, "staff", 500),
+        "issuer",
+        {"reserved": 70},
+        before=(
+            (Define(COMMON, int(AssetKind.SECURITY), 0, ISSUER, "Common"), "csdc issuer"),
+            (SetShareClass(COMMON, "Common", "C"), "issuer"),
+        ),
+    ),
+    Case(SetFaceValue(CSDC, BOND, 10**10), "csdc", {"face_value": 10**11}),
+    Case(changes.SetRoles(BROKER, (RoleNumber.BANK,)), "", {"roles": (RoleNumber.BROKER,)}),
+    Case(changes.SetArticle(BOOK["set_calendar"].name, (RoleNumber.BANK,)), "", {"roles": (RoleNumber.BROKER,)}),
+    Case(changes.SetBylaw("hours", "From nine."), "", {"text": "From ten."}),
     Case(changes.SetPermission("no bonds", *PERMISSION), "", OTHER_PERMISSION),
     Case(changes.SeatValidator("sse", key("node sse").public_key, 2), "", {"key": key("new").public_key, "weight": 1}),
     Case(

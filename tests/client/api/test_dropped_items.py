@@ -6,14 +6,19 @@ import pytest
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import SetCalendar
+from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.schema.amendments import term_fields
 from p2pledger.primitives.schema.fields import Day
-from p2pledger.primitives.schema.forms import Record
+from p2pledger.primitives.schema.forms import ListOf, Record, operation_name
 from tests.client.api.amended_records import CASE_OF, amend, send, with_record
 from tests.market.market_world import BOND, OTHER_CASH, SHARE, account
 from tests.market.trading import TODAY
 
-LISTS = [(kind, name) for kind in CASE_OF for name in kind.amends.lists]
+LISTS = [(kind, name) for kind in CASE_OF for name in kind.amends.lists if name != "timetable"]
+WHOLE_LISTS = {
+    "correct_instruction legs": "they are the trade, which must match the counterparty's",
+    "set_calendar offset_changes": "they follow from a time zone",
+}
 
 
 def new_item(term, present):
@@ -23,24 +28,43 @@ def new_item(term, present):
     used = [getattr(each, field.name) if is_record else each for each in present]
     if isinstance(field, Day):
         key = max(used) + 7
+    elif isinstance(used[0], int):
+        key = type(used[0])(max(used) + 1 if len(used) == 1 else 0)
     elif isinstance(used[0], str):
-        key = "zzz"
+        key = "ZZ" if term.name == "countries" else "zzz"
     else:
         key = next(each for each in (OTHER_CASH, SHARE, BOND) if each not in used) if is_record else account("dave")
     return replace(present[0], **{field.name: key}) if is_record else key
 
 
-@pytest.mark.parametrize(("kind", "name"), LISTS, ids=lambda each: getattr(each, "__name__", each))
+@pytest.mark.parametrize(("kind", "name"), LISTS, ids=[f"{kind.__name__}-{kind.code}-{name}" for kind, name in LISTS])
 def test_a_list_loses_no_item_by_omission(kind, name):
     world, first = with_record(kind), CASE_OF[kind].first
     [term] = [each for each in term_fields(kind) if each.name == name]
     present = getattr(first, name)
-    added = new_item(term, present)
+    added, basis = new_item(term, present), [one for one, other in kind.amends.depends if other == name]
+
+    def amended(*items, may_drop=False):
+        return getattr(amend(world, replace(first, **{name: items}), name, *basis, may_drop=may_drop), name)
+
     with pytest.raises(InvalidInput, match=f"the new {name} would drop") as refusal:
-        amend(world, replace(first, **{name: (added,)}), name, may_drop=False)
+        amended(added)
     assert refusal.value.code == "risk_not_accepted"
-    assert getattr(amend(world, replace(first, **{name: (added,)}), name), name) == (added,)
-    assert len(getattr(amend(world, replace(first, **{name: (*present, added)}), name, may_drop=False), name)) > 1
+    assert amended(added, may_drop=True) == (added,)
+    assert len(amended(*present, added)) > 1
+
+
+def test_every_list_is_protected_or_is_one_whole():
+    lists = [(kind, term.name) for kind in CASE_OF for term in term_fields(kind) if isinstance(term, ListOf)]
+    assert {f"{operation_name(k)} {name}" for k, name in lists if name not in k.amends.lists} == WHOLE_LISTS.keys()
+
+
+def test_a_timetable_may_move_its_phases_but_not_lose_one():
+    world, first = with_record(SetBook), CASE_OF[SetBook].first
+    moved = replace(first, timetable=CASE_OF[SetBook].others["timetable"])
+    assert amend(world, moved, "timetable", may_drop=False).timetable == moved.timetable
+    with pytest.raises(InvalidInput, match="the new timetable would drop 15:00"):
+        amend(world, replace(first, timetable=first.timetable[:1]), "timetable", may_drop=False)
 
 
 def test_past_holidays_and_an_emptied_list_need_no_confirmation():

@@ -8,7 +8,7 @@ import trio
 
 from p2pledger.client.api.preparing.amendments import fetch_terms
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.market.conditions.cross_ledger import LedgerLink, LinkStatus
+from p2pledger.market.conditions.cross_ledger import ForeignSet, LedgerLink, LinkStatus, set_key
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import changes
@@ -54,6 +54,18 @@ def test_a_late_renewal_does_not_reopen_a_link_that_a_vote_has_closed():
     council.accept(world, renewal)
     world.block()
     assert world.row(LedgerLink, LedgerLink.key(link.ledger)).status is LinkStatus.CLOSED
+
+
+def test_the_second_of_two_votes_on_a_links_validators_fails():
+    world, link = with_record(changes.LinkLedger), CASE_OF[changes.LinkLedger].first
+    seats = [(replace(link.validators[0], key=key(name).public_key),) for name in ("one", "other")]
+    votes = [council.propose(world, amend(world, replace(link, validators=each))) for each in seats]
+    for each in votes:
+        council.accept(world, each)
+        world.block()
+    assert [council.status(world, each) for each in votes] == ["enacted", "failed"]
+    assert world.row(ForeignSet, set_key(link.ledger, 0)).members == seats[0]
+    assert send(world, amend(world, replace(link, validators=seats[1])))
 
 
 @pytest.mark.parametrize("seen", LinkStatus)

@@ -43,6 +43,7 @@ class Eyes:
 
 
 OWN_VIEWS = {
+    "accredit": lambda eyes, _: eyes.table(Table.ACCREDITATIONS),
     "agree_link": lambda eyes, _: eyes.table(Table.LINKS),
     "agree_margin": lambda eyes, terms: eyes.view("contract", terms.contract),
     "agree_repo_terms": lambda eyes, terms: any(eyes.view("repos", side, b"") for side in (terms.by, terms.other)),
@@ -59,6 +60,10 @@ OWN_VIEWS = {
     "quarantine": lambda eyes, _: eyes.table(Table.MONIES),
     "restrict_transfers": lambda eyes, _: eyes.view("restrictions", SHARE, having=ALICE),
     "seat_validator": lambda eyes, _: eyes.table(Table.VALIDATORS),
+    "set_article": lambda eyes, _: eyes.table(Table.GOVERNANCE),
+    "set_bylaw": lambda eyes, _: eyes.table(Table.GOVERNANCE),
+    "set_face_value": lambda eyes, terms: eyes.view("face_values", terms.asset, b""),
+    "set_roles": lambda eyes, terms: eyes.scope.party_entry(terms.member, eyes.world.row(Party, terms.member)).roles,
     "set_book": lambda eyes, terms: eyes.view("book_terms", terms.id),
     "set_calendar": lambda eyes, _: eyes.table(Table.CALENDARS),
     "set_fail_rules": lambda eyes, terms: eyes.view("fail_rules", terms.calendar),
@@ -69,6 +74,9 @@ OWN_VIEWS = {
     "set_voting_rule": lambda eyes, _: eyes.table(Table.GOVERNANCE),
     # No view shows all terms of these records, so they are for those who signed them or keep the asset.
     "allow_partial": lambda eyes, terms: eyes.scope.may_read(terms.account),
+    "authorise_penalties": lambda eyes, terms: eyes.scope.may_read(terms.account),
+    "set_limit": lambda eyes, terms: eyes.scope.may_read_any((terms.grantor, terms.account)),
+    "set_option_pool": lambda eyes, terms: eyes.scope.may_read(ISSUER, terms.asset),
     "register_party": lambda eyes, terms: eyes.party(terms.party) or eyes.scope.signs_for(terms.sponsor),
     "service_bond": lambda eyes, terms: eyes.scope.may_read(terms.by, terms.asset),
     "set_share_class": lambda eyes, terms: eyes.scope.may_read(ISSUER, terms.asset),

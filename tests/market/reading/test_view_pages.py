@@ -70,6 +70,7 @@ SINGLE = {
     "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
     "the operations in the question": "booking_warnings expected_terms explain shortages side_answers signers",
+    "at most 64 payments, and the unfinished reorganisations": "open_actions",
     "the terms of one record": "amended_terms",
     "the accounts or records in the question": "frozen_units labels own_references record_summaries rivals "
     "venue_standing",

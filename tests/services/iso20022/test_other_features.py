@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from p2pledger import accept_risk
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.versions import CANCELLATION
@@ -123,7 +124,8 @@ def test_repos_and_redemptions_are_posted_against_payment(office: Office, cluste
     for kind, units in (("pledged_repo", 10), ("title_transfer", 20)):
         do.open_repo(**sides, kind=kind, asset=BOND, units=units, rate="3.65%").check()
     days = {"record_day": office.day(3), "payment_day": office.day(4)}
-    do.announce_action(by="CCDC", kind="redemption", asset=BOND, per=1, money=CASH, amount="0.01", **days).check()
+    with accept_risk():
+        do.announce_action(by="CCDC", kind="redemption", asset=BOND, per=1, money=CASH, amount="0.01", **days).check()
     ledger.transfer("broker-8", "CCDC", CASH, 200_000).check()
     do.fund_action(action=office.lines("actions", BOND)[0]["action"], money=CASH, amount=200_000).check()
     advance(cluster, 5)

@@ -2,6 +2,7 @@
 
 import time
 
+from p2pledger import accept_risk
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C
@@ -23,7 +24,8 @@ async def announce(desk, kind, amount, days):
     market, today = desk.ledger.market, time.time_ns() // 1_000_000 // DAY_MS
     dates = {"record_day": day_text(today + days), "payment_day": day_text(today + days + 7)}
     terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "100", "amount": amount}
-    action = (await market.announce_action(kind=kind, **terms, **dates)).check().made
+    with accept_risk():  # The bond's other register is left out.
+        action = (await market.announce_action(kind=kind, **terms, **dates)).check().made
     (await market.fund_action(action=action, money=CNY, amount=amount)).check()
 
 

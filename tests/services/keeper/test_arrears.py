@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from p2pledger import accept_risk
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
 from tests.services.keeper.income import ask_in_public
@@ -25,7 +26,8 @@ async def test_an_owner_that_has_withdrawn_gets_its_share_of_the_arrears():
 
         dates = {"record_day": day_text(today + 1), "payment_day": day_text(today + 8)}
         terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "1", "amount": "100"}
-        (await ledger.market.announce_action(kind="redemption", **terms, **dates)).check()
+        with accept_risk():  # The bond's other register is left out.
+            (await ledger.market.announce_action(kind="redemption", **terms, **dates)).check()
         (await ledger.transfer(C, "CCDC", CNY, 6_000)).check()
         await desk.cluster.fast_forward("40d")
         assert [outcome.ok for outcome in await desk.own(B).withdraw_notes(B, BOND)] == [True]

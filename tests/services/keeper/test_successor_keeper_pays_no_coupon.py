@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from p2pledger import accept_risk
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember, NameSuccessor
 from p2pledger.primitives.market.confidential import PayPoolIncome, pool_income_id
@@ -36,7 +37,8 @@ async def pay_coupon(desk):
     (await ledger.transfer(C, "CCDC", CNY, 3_000_000)).check()
     terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "1", "amount": "1"}
     dates = {"record_day": day_text(today + 1), "payment_day": day_text(today + 8)}
-    action = (await ledger.market.announce_action(kind="interest", **terms, **dates)).check().made
+    with accept_risk():
+        action = (await ledger.market.announce_action(kind="interest", **terms, **dates)).check().made
     (await ledger.market.fund_action(action=action, money=CNY, amount="3000000")).check()
     await desk.cluster.fast_forward("10d")
 

@@ -132,6 +132,18 @@ def test_edits_show_as_differences_and_extras_stay_unless_pruned(cluster, tmp_pa
     assert ask(cluster, "book", book).statement.line.reference_price == "20.00"
 
 
+def test_a_list_loses_items_only_when_pruned(cluster, tmp_path):
+    def apply(holidays, **options):
+        calendar = CALENDAR.replace("XBER", "XLST") + f"holidays = {holidays}\n"
+        return run(tmp_path, calendar + "[venues.VENUE-A]\n", cluster.directory, **options)
+
+    assert apply(["2098-01-02"]).is_complete
+    [problem] = apply(["2098-01-03"]).problems
+    assert "the new holidays would drop 2098-01-02" in str(problem)
+    assert apply(["2098-01-02", "2098-01-03"]).is_complete
+    assert apply(["2098-01-03"], prune=True).is_complete
+
+
 @pytest.mark.slow
 def test_a_calendar_of_a_zone_is_unchanged_after_its_clocks_have_changed(cluster, tmp_path):
     text = CALENDAR.replace("XBER", "XFRA") + "[venues.VENUE-A]"

@@ -5,7 +5,7 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
-from p2pledger import sync
+from p2pledger import accept_risk, sync
 from p2pledger.client.access.consortium import MemberPlan, load_genesis
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.changes import SetParameter
@@ -71,7 +71,8 @@ def play(cluster: sync.Cluster) -> None:
         market.affirm(account=side, instruction="VENUE-1", legs=digest).check()
     market.settle(by="broker-5", instruction="VENUE-1").check()
     income = {"asset": BOND, "kind": "interest", "money": CASH, "record_day": day(20), "payment_day": day(30)}
-    market.announce_action(by="CCDC", per=100, amount=100, rate="3%", days=1, year_days=2, **income).check()
+    with accept_risk():
+        market.announce_action(by="CCDC", per=100, amount=100, rate="3%", days=1, year_days=2, **income).check()
     terms = Terms.read(
         {
             "contractType": "PAM",

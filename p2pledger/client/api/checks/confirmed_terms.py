@@ -5,11 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from p2pledger.primitives.chain.versions import Gate
+
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.schema.forms import Operation
 
-ANNOUNCING: Final = frozenset({"AnnounceAction", "AnnounceReorganisation", "CallVote", "OpenCampaign", "OpenOffering"})
+ANNOUNCING: Final = frozenset(
+    {"AnnounceAction", "AnnounceReorganisation", "CallVote", "OpenCampaign", "OpenOffering", "ServiceBond"}
+)
+BIDDING: Final = frozenset({"EnterTradingOrder", "PlaceOffer", "SendQuote"})
 PRICING: Final = frozenset({"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote"})
 """The operations are recognised by name, so that a transfer loads neither their schemas nor their checks."""
 
@@ -19,15 +24,25 @@ async def with_confirmed_terms(
 ) -> list[Operation]:
     """Return the operations of one transaction, which were parsed from ``written``, ready to be signed.
 
-    Raises InvalidInput ``identifier_used`` or ``risk_not_accepted``.
+    Raises InvalidInput ``identifier_used``, ``old_rules`` or ``risk_not_accepted``.
     """
     kinds = {type(each).__name__ for each in operations}
     if not PRICING.isdisjoint(kinds):
         from p2pledger.client.api.checks.unit_prices import confirm_unit_prices
 
         await confirm_unit_prices(client, operations)
+    await require_safe_bids(client, operations)
     if not ANNOUNCING.isdisjoint(kinds):
         from p2pledger.client.api.checks.announcements import with_checked_announcements
 
         return await with_checked_announcements(client, operations, written)
     return list(operations)
+
+
+async def require_safe_bids(client: Client, operations: Sequence[Operation]) -> None:
+    """Raise InvalidInput ``old_rules`` for a bid that would outlive a coupon, if the ledger would not end it then."""
+    bids = [each for each in operations if type(each).__name__ in BIDDING]
+    if bids and not await client.signing_clock.is_in_force(Gate.COUPONS_OUTDATE_PRICES):
+        from p2pledger.client.api.checks.coupon_bids import require_expiry_before_coupons
+
+        await require_expiry_before_coupons(client, bids)

@@ -1,7 +1,7 @@
 """Refuses a bond's price that looks like a percentage of its face value, where the ledger reads the price of one unit.
 
 With a face value of 1, a published 99.5 would value collateral a hundred times too high. With a face value of 1,000, a
-quote of 99.5 would sell for a tenth.
+quote of 99.5 would sell for a tenth. A bond without a face value leaves every price near 100 in doubt.
 """
 
 from __future__ import annotations
@@ -35,12 +35,15 @@ _MIN_PERCENT: Final = 20
 """Below it, a price that is small against the face value is taken to be that of a defaulted bond."""
 _MAX_FACTOR: Final = 5
 """How far a price may be from the face value without a doubt."""
+_DEBT: Final = "D"
+_ORDINARY_SHARE: Final = "ES"
+"""Its price is unrelated to its par value. A preferred share can be quoted in percent, like a bond."""
 
 
 async def confirm_unit_prices(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for a price that looks like a percentage, or log an accepted one."""
     for risk in await find_percent_prices(client, operations):
-        confirm_risk(risk, "Give the price of one unit")
+        confirm_risk(risk, "Give the price of one unit; a bond also needs its face value ('asset set-face-value')")
 
 
 async def find_percent_prices(client: Client, operations: Sequence[Operation]) -> list[str]:
@@ -55,36 +58,35 @@ async def find_percent_prices(client: Client, operations: Sequence[Operation]) -
         if isinstance(answer, RequestFailed):
             raise answer
         face_values |= {line.asset: Decimal(line.face_value) for line in unpack(FaceValueList, answer.statement).lines}
-    doubtful = [
-        (asset, price, face)
-        for asset, price in prices
-        if (face := face_values.get(asset)) and _looks_like_percent(price, face)
-    ]
-    shares = await _find_ordinary_shares(client, list({asset for asset, _, _ in doubtful})) if doubtful else set()
-    return [
-        f"{price} is read as the price of one unit of {asset_text(asset)}, whose face value is {face:f}; "
-        f"{price}% of that is {EXACT.multiply(price, face).scaleb(-2, EXACT).normalize(EXACT):f}"
-        for asset, price, face in doubtful
-        if asset not in shares
-    ]
+    doubtful = [(asset, price) for asset, price in prices if _looks_like_percent(price, face_values.get(asset))]
+    classes = await _fetch_cfi_codes(client, list({asset for asset, _ in doubtful})) if doubtful else {}
+    risks = []
+    for asset, price in doubtful:
+        reading, cfi = f"{price} is read as the price of one unit of {asset_text(asset)}", classes.get(asset, "")
+        if (face := face_values.get(asset)) and not cfi.startswith(_ORDINARY_SHARE):
+            percent = EXACT.multiply(price, face).scaleb(-2, EXACT).normalize(EXACT)
+            risks.append(f"{reading}, whose face value is {face:f}; {price}% of that is {percent:f}")
+        elif not face and cfi.startswith(_DEBT):
+            risks.append(f"{reading}, a bond without a face value, and may be a percentage")
+    return risks
 
 
-async def _find_ordinary_shares(client: Client, assets: Sequence[bytes]) -> set[bytes]:
-    """Their prices are unrelated to their par values. A preferred share can be quoted in percent, like a bond."""
+async def _fetch_cfi_codes(client: Client, assets: Sequence[bytes]) -> dict[bytes, str]:
     from p2pledger.client.api.preparing.amendments import fetch_all_terms
 
     at = [term.name for term in term_fields(Describe)].index("cfi")
     answers = await fetch_all_terms(client, [(Describe, (asset,)) for asset in assets])
     return {
-        asset
+        asset: str(decode(version[at], limit_bytes=len(version[at]), what="cfi"))
         for asset, versions in zip(assets, answers, strict=True)
         if not isinstance(versions, RequestFailed)
         for version in versions
-        if str(decode(version[at], limit_bytes=len(version[at]), what="cfi")).startswith("ES")
     }
 
 
-def _looks_like_percent(price: Decimal, face_value: Decimal) -> bool:
+def _looks_like_percent(price: Decimal, face_value: Decimal | None) -> bool:
+    if not face_value:
+        return price >= _MIN_PERCENT
     return price > EXACT.multiply(face_value, _MAX_FACTOR) or (
         price >= _MIN_PERCENT and EXACT.multiply(price, _MAX_FACTOR) < face_value
     )

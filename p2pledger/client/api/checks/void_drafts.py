@@ -1,32 +1,71 @@
-"""Finds out early that a reorganisation has voided a draft, which the ledger refuses only at its last signature."""
+"""Finds out that a reorganisation has voided a draft.
+
+The ledger refuses a stamped draft only at its last signature, and one without a stamp not at all.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from p2pledger.client.api.checks.open_actions import fetch_open_actions
+from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import AssetName, Field
 from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.client import Client
+    from p2pledger.primitives.chain.transactions import Transaction
 
 
-async def require_present_units(client: Queries, operations: Sequence[Operation]) -> None:
+async def require_present_units(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``draft_ended`` if a stamped draft predates a mandatory reorganisation of an asset in it."""
     *others, stamp = operations
-    if not isinstance(stamp, StampDraft):
-        return
-    assets = {asset for each in others for field in each.form for asset in _assets_in(field, getattr(each, field.name))}
-    for asset in sorted(assets):
-        if kind := await _find_reorganisation(client, asset, stamp.made_ms):
-            what = f"the draft is void after the {kind.replace('_', ' ')} of {asset_text(asset)}"
+    if isinstance(stamp, StampDraft):
+        reorganised_ms, event = await _fetch_last_reorganisation(client, others)
+        if stamp.made_ms < reorganised_ms:
+            what = f"the draft is void after {event}"
             raise InvalidInput(what, why="it counts the former units", hint="Make a new draft", code="draft_ended")
+
+
+async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if a draft without a stamp may predate such a reorganisation.
+
+    A draft is valid for the whole replay window, so its last height gives the block after which it was made. One that
+    was built with a shorter validity looks older than it is.
+    """
+    reorganised_ms, event = await _fetch_last_reorganisation(client, body.operations)
+    made_height = max(0, body.valid_until - client.genesis.parameters.replay_window)
+    if reorganised_ms and await _fetch_block_time_ms(client, made_height) < reorganised_ms:
+        [receipt] = (await client.lookup([(body.valid_until, body.id)])).lines
+        if receipt is None:  # Otherwise sending it again only reports its outcome.
+            confirm_risk(f"the draft may be older than {event}, and would count in the new units", "Make a new draft")
+
+
+async def _fetch_block_time_ms(client: Client, height: int) -> int:
+    """Return 0 for a block that the node has pruned."""
+    try:
+        return Block.decode((await client.block(height)).block).header.time_ms
+    except RequestFailed as refusal:
+        if refusal.code != "pruned":
+            raise
+        return 0
+
+
+async def _fetch_last_reorganisation(client: Client, operations: Sequence[Operation]) -> tuple[int, str]:
+    """Return the time and a description of the last change of the units of any asset in the operations, or (0, "")."""
+    assets = [x for each in operations for field in each.form for x in _assets_in(field, getattr(each, field.name))]
+    changes = [
+        (found.reorganised_ms, f"the {found.reorganisation.replace('_', ' ')} of {asset_text(asset)}")
+        for asset, found in (await fetch_open_actions(client, assets)).items()
+        if found.reorganisation
+    ]
+    return max(changes, default=(0, ""))
 
 
 def _assets_in(field: Field, value: Any) -> Iterator[bytes]:
@@ -41,17 +80,3 @@ def _assets_in(field: Field, value: Any) -> Iterator[bytes]:
     elif isinstance(field, Row):
         for part, item in zip(field.form, value, strict=True):
             yield from _assets_in(part, item)
-
-
-async def _find_reorganisation(client: Queries, asset: bytes, after_ms: int) -> str:
-    """Return the kind of a mandatory reorganisation that has taken effect after this time, or ""."""
-    try:
-        for line in (await client.actions(asset)).statement.lines:
-            if line.status == "paid" and line.kind.upper() not in ActionKind.__members__:
-                found = (await client.reorganisation(line.action)).statement
-                if found.status == "done" and not found.is_elective and found.effective_ms > after_ms:
-                    return found.kind
-    except RequestFailed as error:
-        if error.code not in ("unknown_asset", "not_entitled"):  # The draft may define the asset.
-            raise
-    return ""

@@ -82,10 +82,17 @@ async def require_usable(client: Client, draft: Draft, route: Route) -> None:
 
 
 async def require_single_route(client: Client, draft: Draft, route: Route) -> None:
-    """Raise InvalidInput ``other_route`` if a draft without a stamp is pending or has settled on another route."""
+    """Do for a draft without a stamp what the ledger does for one with it.
+
+    Raises InvalidInput ``other_route`` if it is pending or has settled on another route, or ``risk_not_accepted`` if it
+    may be older than a reorganisation.
+    """
+    from p2pledger.client.api.checks.void_drafts import confirm_unstamped_units
+
     body = draft.transaction
     if not _needs_stamp(body.operations) or isinstance(body.operations[-1], StampDraft):
         return
+    await confirm_unstamped_units(client, body)
     if route != "file":
         [receipt] = (await client.lookup([(body.valid_until, draft.id)])).lines
         if receipt and not receipt.code:

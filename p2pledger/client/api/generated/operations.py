@@ -32,7 +32,7 @@ class Operations(Generic[_T]):
         self, /, *,
         by: str | bytes,
         issuer: str | bytes,
-        until_ms: _Number,
+        until_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Accredits an issuer until a given time. A time in the past ends the accreditation. Signed by ``by``."""
@@ -301,7 +301,7 @@ class Operations(Generic[_T]):
         account: str | bytes,
         calendar: _Number,
         money: str | bytes,
-        daily_limit: _Number,
+        daily_limit: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Authorises the ledger to debit an account's penalties in a market, up to a daily limit."""
@@ -1629,6 +1629,8 @@ class Operations(Generic[_T]):
         self, /, *,
         repo: str | bytes | int,
         adjust: str | int | None = None,
+        asset: str | bytes | None = None,
+        amount: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Reprices a repo at today's price, by changing its cash or its collateral. Signed by both."""
@@ -1835,7 +1837,7 @@ class Operations(Generic[_T]):
         self, /, *,
         by: str | bytes,
         asset: str | bytes,
-        face_value: _Number,
+        face_value: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Sets the face value of one unit of a security. Signed by ``by``, its depository."""
@@ -1888,7 +1890,7 @@ class Operations(Generic[_T]):
         account: str | bytes,
         kind: str | int,
         asset: str | bytes,
-        limit: _Number,
+        limit: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Sets or changes a credit line, a venue limit, a counterparty limit or a trust limit."""
@@ -1918,7 +1920,7 @@ class Operations(Generic[_T]):
         self, /, *,
         asset: str | bytes,
         name: _Number,
-        reserved: _Number,
+        reserved: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Reserves shares of a class for grants, or changes the size of such a pool. Signed by the issuer."""

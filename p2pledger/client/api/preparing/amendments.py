@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from p2pledger.client.api.checks.upgrade_risks import confirm_risk
@@ -84,18 +84,23 @@ async def build_amendment(
 
 def confirm_dropped_items(amendment: Any, present: TermVersions, names: Names, now_ms: int) -> None:
     """Raise InvalidInput ``risk_not_accepted`` if a list omits present items: its author may have meant to add one."""
+    for risk in describe_dropped_items(amendment, present, names, now_ms):
+        confirm_risk(risk, "A list replaces the present one, so give all its items")
+
+
+def describe_dropped_items(amendment: Any, present: TermVersions, names: Names, now_ms: int) -> Iterator[str]:
+    """Yield a sentence for each list that loses items."""
     for term, identity, keys in find_dropped_items(amendment, present, now_ms):
         shown = ", ".join(str(format_value(identity, key, names)) for key in keys[:_MAX_SHOWN_ITEMS])
         more = f" and {len(keys) - _MAX_SHOWN_ITEMS} more" if keys[_MAX_SHOWN_ITEMS:] else ""
-        confirm_risk(
-            f"the new {term} would drop {shown}{more}", "A list replaces the present one, so give all its items"
-        )
+        yield f"the new {term} would drop {shown}{more}"
 
 
 def find_dropped_items(amendment: Any, present: TermVersions, now_ms: int) -> list[tuple[str, Field, list[Any]]]:
     """Return each of ``Amends.lists`` that loses items, with the field that identifies an item, and its lost values.
 
-    An empty list is an explicit removal. A date that is past in every time zone protects nobody.
+    An empty list is an explicit removal. A date that is past in every time zone protects nobody. A timetable that is
+    no shorter has only moved its phases.
     """
     found = []
     for at, term in enumerate(term_fields(type(amendment)) if amendment.amends.lists else ()):
@@ -103,8 +108,10 @@ def find_dropped_items(amendment: Any, present: TermVersions, now_ms: int) -> li
             continue
         before = set()
         for version in present:
-            values = decode(version[at], limit_bytes=len(version[at]), what=term.name)
-            before |= _item_keys(term, term.read(Fields((values,), what=term.name, count=1)))
+            if values := decode(version[at], limit_bytes=len(version[at]), what=term.name):
+                before |= _item_keys(term, term.read(Fields((values,), what=term.name, count=1)))
+        if term.name == "timetable" and len(amendment.timetable) >= len(before):
+            continue
         lost = sorted(before - _item_keys(term, getattr(amendment, term.name)))
         identity = term.item.form[0] if isinstance(term.item, Record) else term.item
         if isinstance(identity, Day):
@@ -160,6 +167,6 @@ async def fetch_all_terms(
 def _terms_in(answer: ViewAnswer, kind: type[Any]) -> TermVersions:
     versions = unpack(AmendedTerms, answer.statement).versions
     count = len(term_fields(kind))
-    if any(len(version) not in (count, count + 1) for version in versions):  # An inactive record adds its status.
+    if any(len(version) not in (count, count + 1) for version in versions):  # A link may add its state.
         raise PeerFault("the node returned the terms of another kind of record", code="malformed")
     return versions

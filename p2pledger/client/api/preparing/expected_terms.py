@@ -3,8 +3,8 @@
 Without these optional fields, ``take_offer`` and ``exercise_options`` pay whatever their record asks at execution. An
 offer's identifier can return with other terms, and a split changes a grant's price.
 
-``open_repo`` and ``substitute_repo`` otherwise take their amount from the published price at execution. That is the
-price which their signers see if they are sent at once, perhaps together with that price. So only drafts state it.
+A repo's opening, repricing and substitution otherwise take their amount from the published price at execution. That is
+the price which their signers see if they are sent at once, perhaps together with that price. So only drafts state it.
 """
 
 from __future__ import annotations

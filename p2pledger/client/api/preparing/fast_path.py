@@ -18,7 +18,7 @@ from dataclasses import field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, PRICING
+from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, PRICING, require_safe_bids
 from p2pledger.client.api.checks.hash_locks import FULFIL_ESCROW, OPEN_ESCROW
 from p2pledger.client.api.checks.upgrade_risks import UPGRADE_OPERATIONS
 from p2pledger.client.api.client import Client
@@ -184,6 +184,7 @@ class FastPath:
                 prepared = _without_invalid_keys(prepared)
                 built = [call for call in prepared if call]
                 await self._check_prices(built)
+                await require_safe_bids(self._client, [operation for call in built for operation in call.operations])
                 await self._add_expected_terms(built)
                 await self._find_signers(built)
                 await self._find_keys(built, lookups)

@@ -10,11 +10,14 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from p2pledger.client.api.preparing.places import fetch_place_of_trade, require_places_in_force
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.primitives.market.calendars import CashTolerance
     from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
@@ -169,17 +172,20 @@ async def fetch_side_status(client: Queries, identifier: bytes) -> SideStatus | 
         return None
 
 
-async def correction_if_rejected(client: Queries, side: Instruct) -> CorrectInstruction | None:
+async def correction_if_rejected(client: Client, side: Instruct) -> CorrectInstruction | None:
     """Return the correction for a side that comes again under its identifier; None if that is a duplicate.
 
     A rejected side may come with any new terms. A side in doubt may come with a place of trade or a common reference.
+    From rules version 10 on, the ledger refuses the correction if a clerk's has come in between.
     """
-    from p2pledger.primitives.market.instructions import CorrectInstruction
+    from p2pledger.primitives.market.instructions import CorrectInstruction, corrected_terms
 
+    if await fetch_side_status(client, side.id) is None:
+        return None
+    old = (await client.instruction_terms(side.id)).statement  # The guard is read before the grounds for a correction.
     status = await fetch_side_status(client, side.id)
     if status is None or status.state not in ("rejected", "conflicting", "waiting"):
         return None
-    old = (await client.instruction_terms(side.id)).statement
     place = await fetch_place_of_trade(client, side.id)
     is_restated = (status.stated_digest, old.counterparty) != (side.digest, side.counterparty)
     is_placed = bool(side.venue or side.otc) and (place.venue, place.otc) != (side.venue, side.otc)
@@ -191,7 +197,10 @@ async def correction_if_rejected(client: Queries, side: Instruct) -> CorrectInst
     if not is_correction:
         return None
     terms = side.reference, side.trade_day, side.settle_day, side.calendar
-    return CorrectInstruction(side.id, side.by, *terms, side.legs, side.counterparty, side.venue, side.otc)
+    correction = CorrectInstruction(side.id, side.by, *terms, side.legs, side.counterparty, side.venue, side.otc)
+    if len(old.legs) < old.leg_count or not await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
+        return correction
+    return with_guard(correction, corrected_terms(old.reference, old.trade_day, old.settle_day, old.calendar, old.legs))
 
 
 async def warn_of_rivals(

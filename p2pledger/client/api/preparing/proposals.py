@@ -129,10 +129,10 @@ async def _parse_change(client: Client, table: Mapping[str, Any], names: Names, 
         )
     fields = {key: value for key, value in table.items() if key != "do"}
     kind = _CHANGES_BY_NAME[name]
-    if kind.amends:
-        return await build_amendment(client, kind, fields, names, earlier=earlier)
     if kind is SetBylaw and "text" not in fields:
         raise InvalidInput("field text is missing", hint='To delete the bylaw, write text = ""', code="missing_field")
+    if kind.amends:
+        return await build_amendment(client, kind, fields, names, earlier=earlier)
     change: Change = parse_field(Record(name, kind), fields, names)
     return change
 

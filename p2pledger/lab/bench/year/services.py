@@ -241,6 +241,7 @@ class FeatureWorkload:
             "company", "amended_terms", is_change=False, code=cap_table.SetShareClass.code, key=encode((_COMMON,))
         )
         self._ask("company", "expected_terms", operation=encode(cap_table.ExerciseOptions(_COMMON, label, 1).values()))
+        self._ask("company", "open_actions", asset=_COMMON, action=b"")
         self._ask("company", "share_certificate", company=_COMPANY, label=f"C-{day}")
 
     def _restricted_sale(self, day: int) -> _Steps:

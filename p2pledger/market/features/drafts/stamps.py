@@ -64,7 +64,8 @@ class StampDraftRule:
         if operation.expires_ms < block.time_ms:
             raise Refused(Reason.DRAFT_ENDED, f"it was made more than {STAMP_LIFETIME_DAYS} days ago")
         for asset in sorted(books.assets_read()):
-            if operation.made_ms < _last_reorganised_ms(books, asset):
+            _, reorganised_ms = find_last_reorganisation(books, asset)
+            if operation.made_ms < reorganised_ms:
                 raise Refused(Reason.DRAFT_ENDED, f"void after a reorganisation of {asset_text(asset)}")
         if books.signed is None:  # A view that tries operations has no transaction.
             return
@@ -89,10 +90,14 @@ def _identity(operations: Sequence[Operation]) -> bytes:
     return tagged_hash(POSTED_DRAFT_TAG, encode(encode_operations(own)))
 
 
-def _last_reorganised_ms(books: Books, asset: bytes) -> int:
-    """Return when an asset's holdings last changed their units, or 0. Of a retired action, the record date remains."""
+def find_last_reorganisation(books: Books, asset: bytes) -> tuple[str, int]:
+    """Return the kind and the time of the last change of an asset's units, or ("", 0).
+
+    Of a retired action, the record date remains.
+    """
     key = next(chained_history(books, asset), None)
     if key is None or (change := books.row(Reorganised, key)) is None:
-        return 0
+        return "", 0
     action = books.row(ActionRow, ActionRow.key(change.terms.id))
-    return action.ended_ms if action else int.from_bytes(key.removeprefix(Reorganised.prefix(asset))[:8], "big")
+    record_ms = int.from_bytes(key.removeprefix(Reorganised.prefix(asset))[:8], "big")
+    return change.terms.kind.name.lower(), action.ended_ms if action else record_ms

@@ -20,6 +20,7 @@ from p2pledger.market.conditions.cross_ledger import (
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import ForceVotes, LinkLedger, UnlinkLedger
 from p2pledger.primitives.market.lookalikes import is_valid_name
@@ -57,7 +58,9 @@ def link_ledger(books: Books, block: BlockContext, change: LinkLedger) -> None:
     terms = change.name, change.epoch_blocks, change.restarts, change.trust_period_s * 1_000
     stated = *terms, change.max_open, change.max_per_party, change.caps, LinkStatus.OPEN, block.time_ms
     checkpoint_ms = 0 if old is None else old.checkpoint_ms  # Votes have retired by it, so it never goes back.
-    books.put(LedgerLink, key, LedgerLink(*stated, *client, checkpoint_ms))
+    is_reseated = bool(change.validators) and block.has(Gate.GUARDED_AMENDMENTS)
+    reseatings = 0 if old is None else old.reseatings + is_reseated
+    books.put(LedgerLink, key, LedgerLink(*stated, *client, checkpoint_ms, reseatings))
 
 
 def _replace_validators(

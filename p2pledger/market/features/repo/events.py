@@ -131,11 +131,11 @@ class RepriceRepoRule:
     who may     both sides together
     signed by   seller, then buyer
     needs       an open repo, which must not be a plain pledge if the cash changes; a fresh price; enough free units for
-                the difference
+                the difference; a result equal to the amount, if one is stated
     changes     the cash (rounded down) or the collateral (rounded up); if the repo has started, the difference moves at
                 once; accrued interest remains owed
     refuses     (unknown_repo), bad_repo, not_permitted, stale_price, overflow, order_stops, insufficient_free, the
-                guards
+                guards, terms_differ
     """
 
     def must_sign(self, books: Books, operation: RepriceRepo) -> Iterator[bytes]:
@@ -145,17 +145,13 @@ class RepriceRepoRule:
         row, prices = _open_repo(books, block, operation.repo, operation.code)
         delivery = Delivery(operation.code)
         if operation.adjust is Adjusted.COLLATERAL:
-            _change(
-                books,
-                block,
-                delivery,
-                BusinessCause.REPO_REPRICING,
-                row,
-                _with_collateral(prices, block, row, row.asset),
-            )
+            after = _with_collateral(prices, block, row, row.asset)
+            _require_expected(operation, after.asset, after.units)
+            _change(books, block, delivery, BusinessCause.REPO_REPRICING, row, after)
             return
         require(row.repo_kind is not RepoKind.PLEDGE, "a pledge lends no cash: adjust its collateral")
         cash = prices.worth_of(row)
+        _require_expected(operation, row.money, cash)
         day = max(row.owed_day, prices.day) if row.is_running else row.owed_day
         owed = row.amount_due(block, day) + cash - row.cash
         require(min(cash, owed) > 0, f"{asset_text(row.asset)} is worth nothing")
@@ -167,6 +163,11 @@ class RepriceRepoRule:
         after = replace(row.with_amount_owed(owed), cash=cash, owed_day=day)
         require_no_overflow(0, after.amount_due(block, row.rate_day))  # The successor's row must hold it.
         _change(books, block, delivery, BusinessCause.REPO_REPRICING, row, after)
+
+
+def _require_expected(operation: RepriceRepo, asset: bytes, amount: int) -> None:
+    if (operation.asset, operation.amount) not in ((b"", 0), (asset, amount)):
+        raise Refused(Reason.TERMS_DIFFER, "today's price leads to another amount")
 
 
 class SubstituteRepoRule:

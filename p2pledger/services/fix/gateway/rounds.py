@@ -42,6 +42,7 @@ from typing import Final
 import trio
 
 from p2pledger import core
+from p2pledger.client.api.checks.confirmed_terms import require_safe_bids
 from p2pledger.client.api.checks.repeats import as_next_entry, fetch_entries
 from p2pledger.client.api.features.executions import Executions
 from p2pledger.client.api.outcomes import Outcome
@@ -53,11 +54,11 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.errors import P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Cancel, Instruct
 from p2pledger.primitives.market.repeats import entry_salt, is_named_by_terms
-from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
+from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, TimeInForce
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import TradingOrderLine
 from p2pledger.primitives.responses.views import InstructionStatement
@@ -307,6 +308,11 @@ class Rounds:
         entered = await trading_order(market, message, request.account, salt, request.target, now_ms)
         if message.header.flag(Tag.PossDupFlag) or message.header.flag(Tag.PossResend):
             await self._require_no_original(request, entered)
+        if entered.time_in_force is TimeInForce.GTC:
+            try:
+                await require_safe_bids(market.client, [entered])
+            except InvalidInput as error:
+                raise Refusal(Cause.UNSUPPORTED, f"{error.what}. {error.hint}") from None
         request.record = entered.id
         return entered
 

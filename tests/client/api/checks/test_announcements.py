@@ -6,6 +6,7 @@ from itertools import count
 import pytest
 
 from p2pledger import InvalidInput, accept_risk, sync
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.names import asset_id, is_valid_isin
 
 CASH, ISSUER, HOLDER = "CNY@ICBC", "broker-8", "broker-1"
@@ -173,6 +174,66 @@ def test_a_split_covers_all_registers_and_a_merger_those_with_units(cluster):
     with accept_risk():
         announce(**merger, asset=share).check()
     announce(**merger, asset=mirror).check()
+
+
+def test_all_registers_get_the_same_ratio(cluster):
+    ledger = cluster.ledger()
+    share, announce = security(ledger), ledger.market.announce_reorganisation
+    mirror = security(ledger, share.replace("CSDC", "CCDC"))
+    wrong = split(mirror) | {"outturns": f"{mirror},3,1"}
+    with pytest.raises(InvalidInput, match="another amount or ratio"):
+        ledger.all_of([("announce_reorganisation", each) for each in (split(share), wrong)])
+    with accept_risk():
+        announce(**split(share)).check()
+    assert refusal(announce, **wrong) == "risk_not_accepted"
+    announce(**split(mirror) | {"outturns": f"{mirror},4,2"}).check()
+
+
+def test_all_registers_with_units_get_the_same_coupon(cluster):
+    ledger = cluster.ledger()
+    bond, announce = security(ledger), ledger.market.announce_action
+    mirror = security(ledger, bond.replace("CSDC", "CCDC"), units=0)
+    ledger.operation("announce_action", **dividend(bond, kind="interest"))
+    ledger.market.issue(asset=mirror, target=HOLDER, amount=1).check()
+    with pytest.raises(InvalidInput, match=f"no interest on 2031-06-10 is announced for {mirror}"):
+        announce(**dividend(bond, kind="interest"))
+    with accept_risk():
+        announce(**dividend(bond, kind="interest")).check()
+    with pytest.raises(InvalidInput, match="another amount or ratio"):
+        announce(**dividend(mirror, kind="interest", per=100))
+    announce(**dividend(mirror, kind="interest", per=100, amount=200)).check()
+
+
+def test_all_registers_service_a_bond_alike(cluster):
+    ledger = cluster.ledger()
+    bond, service = security(ledger), ledger.market.service_bond
+    mirror = security(ledger, bond.replace("CSDC", "CCDC"))
+    terms = {
+        "contractType": "PAM", "contractRole": "RPA", "statusDate": "2031-03-03", "initialExchangeDate": "2031-03-03",
+        "maturityDate": "2033-03-03", "currency": CASH, "notionalPrincipal": "100", "nominalInterestRate": "0.03",
+        "dayCountConvention": "A365", "cycleOfInterestPayment": "P1Y",
+    }  # fmt: skip
+    fields = {"by": ISSUER, "terms": Terms.read(terms).encode()}
+    with pytest.raises(InvalidInput, match=f"{mirror} is not serviced"):
+        service(**fields, asset=bond, per=1)
+    with accept_risk():
+        service(**fields, asset=bond, per=1).check()
+    with pytest.raises(InvalidInput, match=f"{bond} is serviced on other terms"):
+        service(**fields, asset=mirror, per=100)
+    service(**fields, asset=mirror, per=1).check()
+
+
+def test_a_bond_without_a_face_value_has_no_price_near_100(cluster):
+    ledger = cluster.ledger()
+    bond, market = security(ledger), ledger.market
+    terms = {"nature": "native", "mic": "", "ticker": "B", "currency": "CNY", "governing_law": "CN", "issue_size": 0}
+    market.describe(by="CSDC", asset=bond, cfi="DBFUFR", issue_day="2031-03-03", maturity_day="none", **terms).check()
+    value = {"by": "CSDC", "name": f"{bond}/{CASH}"}
+    with pytest.raises(InvalidInput, match="a bond without a face value"):
+        market.publish_value(**value, day="2031-03-03", value="99.5")
+    market.publish_value(**value, day="2031-03-02", value="0.995").check()
+    market.set_face_value(by="CSDC", asset=bond, face_value="100").check()
+    market.publish_value(**value, day="2031-03-03", value="99.5").check()
 
 
 @pytest.mark.parametrize(("face_value", "right", "defaulted"), [("1", "0.995", "0.05"), ("1000", "995", "15")])

@@ -15,6 +15,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.calendars import SetCalendar
+from p2pledger.primitives.market.credit import SetLimit
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import JoinMarket
 from p2pledger.primitives.market.parties import IssueClaim
@@ -72,7 +73,6 @@ REPLACES_NO_TERMS = {
     """,
     "it states one whole choice": "appoint_proxy cast_ballot cast_vote elect vote_in_campaign",
     "it names the order or the version that it replaces": "enter_trading_order set_policy",
-    "its only term is required in a proposal file": "set_bylaw",
 }
 """The operations and changes that have optional fields and are no amendments, by the reason."""
 
@@ -188,6 +188,11 @@ def test_rules_version_9_keeps_terms_without_a_guard():
     assert amend(world, wanted, "most_holders") == wanted
     assert not send(world, guarded, "csdc")
     world.do(wanted, "csdc")
+
+
+def test_a_setting_without_its_value_is_refused():
+    with pytest.raises(InvalidInput, match="names no term"):
+        amend(with_record(SetLimit), CASE_OF[SetLimit].first)
 
 
 def test_an_amendment_without_a_term_is_refused():

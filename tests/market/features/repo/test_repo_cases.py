@@ -10,7 +10,9 @@ from datetime import date
 from typing import Any
 
 import pytest
+import trio
 
+from p2pledger.client.api.preparing.expected_terms import with_expected_terms
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
@@ -34,6 +36,7 @@ from p2pledger.primitives.market.repos import (
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from p2pledger.primitives.responses.repos import Repos
 from p2pledger.primitives.text.rates import read_rate
+from tests.client.api.amended_records import Client
 from tests.market.features.corporate_actions.servicing import told
 from tests.market.features.repo.repos import line
 from tests.market.market_world import World, account, founded
@@ -109,6 +112,25 @@ def test_reprice_and_adjustment(world: World, adjust: Adjusted, cash: int, units
     assert (line(world, repo).cash, line(world, repo).units) == (cash, units)
     assert (world.free("bob", GBP), world.free("bob", GILT)) == (2 * CASH - cash, units)
     assert until(world, 26) == end(cash + interest, units)
+
+
+@pytest.mark.parametrize(
+    ("adjust", "asset", "amount"), [(Adjusted.CASH, GBP, 982_575_000), (Adjusted.COLLATERAL, GILT, 10_151_134)]
+)
+def test_a_drafted_repricing_signs_its_amount(world: World, adjust: Adjusted, asset: bytes, amount: int) -> None:
+    def drafted() -> RepriceRepo:
+        return trio.run(lambda: with_expected_terms(Client(world), [RepriceRepo(repo, adjust)], is_draft=True))[0]
+
+    repo = traded(world)
+    until(world, 23)
+    early = drafted()
+    publish(world, 24, "0.9925")
+    until(world, 24)
+    world.refuse("terms_differ", early, "alice", "bob")
+    assert drafted() == RepriceRepo(repo, adjust, asset, amount)
+    world.do(drafted(), "alice", "bob")
+    world.rules_version = 9
+    assert drafted() == RepriceRepo(repo, adjust)
 
 
 def test_substitution(world: World) -> None:
