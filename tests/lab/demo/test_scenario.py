@@ -230,6 +230,21 @@ def test_a_step_that_differs_is_told_and_fails_the_run(tmp_path: Path) -> None:
     assert report["measured_ms"]["sale"] > 0
 
 
+@pytest.mark.slow
+def test_a_step_can_accept_a_risk(tmp_path: Path) -> None:
+    step = """
+[[step]]
+title = "only {0} may hold it"
+by = "CSDC"
+operation = "set_holder_rules"
+fields = {{ by = "CSDC", asset = "CND100000017@CSDC", countries = "{0}" }}
+expect = "ok"
+"""
+    path = tmp_path / "risk.toml"
+    path.write_text(GOOD.partition("[[step]]")[0] + step.format("CN") + step.format("DE") + "accept_risk = true")
+    assert play(path)[0] == 0
+
+
 CLOSED = """
 scenario = "closed"
 title = "A market in which each reads what concerns him"

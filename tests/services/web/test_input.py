@@ -124,3 +124,12 @@ def test_a_submission_does_not_ignore_an_amended_draft(web: Web, token: dict[str
 
 def test_a_long_chain_may_be_asked_for_its_next_height() -> None:
     assert read_height("20260302", newest=20_260_301) == 20_260_302
+
+
+@pytest.mark.slow
+def test_a_draft_drops_an_item_of_a_list_only_with_accepted_risk(cluster: Cluster, web: Web, token: dict[str, str]):
+    channel = {"owner": "broker-1", "channel": "minutes"}
+    cluster.ledger().market.open_channel(**channel, writers="broker-2").check()
+    other = body("open_channel", channel, writers=["broker-3"]).encode()
+    assert "would drop broker-2" in web.post("drafts", other, status=400, **token)["detail"]
+    assert web.post("drafts?accept_risk=true", other, **token)["id"]
