@@ -367,7 +367,7 @@ that was refused for its keys or its fee can still settle later. A name that is 
 operation that refers to a record, may take further reads. Concurrent calls share all these requests, and
 `each_of` reads each name, book and key once.
 
-Under rules version 9, concurrent instructions and trades of the same keys also
+Concurrent instructions and trades of the same keys also
 [share their signatures](protocol/transactions.md#bundles), up to 32 at a time. That makes each transaction up to 162
 bytes longer. A key that is external, or overrides `sign_transaction`, still signs each one.
 
@@ -390,7 +390,7 @@ Only `client.submit` passes *busy* on to the caller, with `retry_after_ms`.
 ## A table of sides
 
 `enter_sides` takes your own side of many trades, and returns one outcome for each row. It is the fastest way to
-instruct: each name is read once, and under rules version 9 up to 32 sides
+instruct: each name is read once, and up to 32 sides
 [share a signature](protocol/transactions.md#bundles).
 
 <!-- runnable -->

@@ -1,4 +1,4 @@
-"""p2pledger bench tune: find the parameters with the lowest latency at a rate (docs/operating/tuning.md)."""
+"""p2pledger bench tune: find the parameters with the lowest latency at a rate (docs/operating/sizing.md#tuning)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Searches block size, block interval and batch delay for the lowest latency at a rate: ``p2pledger bench tune``.
 
-The guide is docs/operating/tuning.md.
+The guide is docs/operating/sizing.md#tuning.
 """
 
 from __future__ import annotations

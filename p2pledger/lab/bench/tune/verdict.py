@@ -55,7 +55,7 @@ class _Confirmed:
 
 
 def summary_of(settings: Settings, schedule: Schedule, machine: Machine) -> dict[str, Any]:
-    """Return the summary that docs/operating/tuning.md describes."""
+    """Return the summary that docs/operating/sizing.md#tuning describes."""
     defaults, nominee = schedule.defaults, schedule.nominee
     confirmed = {}
     for point in dict.fromkeys((defaults, nominee)):
