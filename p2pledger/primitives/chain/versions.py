@@ -230,6 +230,9 @@ class Gate(Enum):
     CONTRACTS_AGREED_ONCE = 10, "A contract with a `contractID` is refused if its other side has agreed it."
     ESCROWS_CHECK_BENEFICIARY = 10, "An escrow opens only if its beneficiary may receive the units."
 
+    CLOSURES_KEEP_RANK = 10, "A failing trade keeps its rank in the queue if its retry falls on a closed day."
+    FORMER_KEYS = 10, "The ledger remembers the latest keys that a party's accounts have removed."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

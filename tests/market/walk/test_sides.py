@@ -78,6 +78,10 @@ def test_a_trust_limit_stops_a_link_beside_other_rows_of_credit(earlier_rules):
     assert tally.others["sides: link stopped by a limit"]
 
 
+def test_a_frozen_trade_stays_listed_when_its_retry_falls_on_a_closed_day():
+    play(1056, Tally(), is_mixed=True)
+
+
 def test_the_books_notice_a_link_that_is_refused_within_the_limits(monkeypatch):
     def refuse(*_):
         raise Refused(Reason.OVER_LIMIT, "no limit is exceeded")

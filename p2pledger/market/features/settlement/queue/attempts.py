@@ -15,6 +15,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_netted, market_of
 from p2pledger.market.feature import Handler
 from p2pledger.market.features.settlement.charges import principal_legs
+from p2pledger.market.features.settlement.closures import is_postponed
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
 from p2pledger.market.features.settlement.fails.settings import open_day
 from p2pledger.market.features.settlement.legacy.queueing import list_between_cycles, may_settle_gross
@@ -24,6 +25,7 @@ from p2pledger.market.features.settlement.queue.gridlock import resolve_gridlock
 from p2pledger.market.features.settlement.queue.listing import (
     clear_entries,
     deliveries_of,
+    enqueue,
     next_review_ms,
     paced_review_ms,
     wait_on,
@@ -106,7 +108,10 @@ def retry_queued(settle: Handler, books: Books, block: BlockContext, reference: 
             _wake_receivers(books, due_ms)
             return cost
         unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
-        books.put(InstructionRow, reference, replace(row, due_ms=due_ms))
+        books.put(InstructionRow, reference, due := replace(row, due_ms=due_ms))
+        if block.has(Gate.CLOSURES_KEEP_RANK) and market is None and is_postponed(books, block, reference, due):
+            enqueue(books, block, reference, due)  # Its day was closed after its turn had taken it off the lists.
+            return 1
         return _attempt(settle, books, block, reference, due_ms)
 
     return _unless_overtaking(attempt, books, block, reference, row, due_ms, is_retry=True)
