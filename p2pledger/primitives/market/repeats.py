@@ -60,10 +60,10 @@ def is_named_by_terms(operation: Operation) -> TypeGuard[Instruct]:
 def entry_salt(instruction: Instruct, number: int = 0) -> bytes:
     """Return the salt of an instruction's entry. It covers the reference, the dates and the legs in any order.
 
-    It omits the amounts of fees. A closed network hides them from other participants, who see the identifier and could
-    try amounts against it.
+    It omits the amounts of fees, and the prices of a venue that deals. A closed network hides them from other
+    participants, who see the identifier and could try amounts against it.
     """
-    fees = _possible_fees(instruction)
+    fees = _possible_fees(instruction) | _private_payments(instruction)
     legs = sorted((leg.giver, leg.taker, leg.asset, 0 if leg in fees else leg.amount) for leg in instruction.legs)
     days = instruction.trade_day, instruction.settle_day
     return _salt_of("instruction", instruction.reference, *days, tuple(legs), number)
@@ -75,6 +75,23 @@ def announcement_salt(announcement: Operation, number: int) -> bytes:
     return _salt_of("announcement", announcement.code, tuple(terms), number)
 
 
+def _payments(instruction: Instruct) -> set[Leg]:
+    return {leg for leg in instruction.legs if not is_valid_isin(asset_text(leg.asset).partition("@")[0])}
+
+
+def _private_payments(instruction: Instruct) -> set[Leg]:
+    """Return the payments that a seller or a buyer may not see, however large they are.
+
+    These are a venue's payments in a trade of two others, and a seller's payments to an account that does not trade.
+    """
+    venue, payments = instruction.by if instruction.origin is Origin.VENUE else b"", _payments(instruction)
+    deliveries = [leg for leg in instruction.legs if leg not in payments]
+    buyers = {leg.taker for leg in deliveries}
+    traders = buyers | {leg.giver for leg in deliveries}
+    of_venue = {leg for leg in payments if venue in (leg.giver, leg.taker) and len(traders - {venue}) > 1}
+    return of_venue | {leg for leg in payments if leg.giver in traders - buyers and leg.taker not in traders}
+
+
 def _possible_fees(instruction: Instruct) -> set[Leg]:
     """Return the payments to or from the venue, and those that get nothing in return, unless they may be prices.
 
@@ -83,7 +100,7 @@ def _possible_fees(instruction: Instruct) -> set[Leg]:
     """
     venue = instruction.by if instruction.origin is Origin.VENUE else b""
     routes = {(leg.giver, leg.taker) for leg in instruction.legs}
-    payments = {leg for leg in instruction.legs if not is_valid_isin(asset_text(leg.asset).partition("@")[0])}
+    payments = _payments(instruction)
     fees = {leg for leg in payments if venue in (leg.giver, leg.taker) or (leg.taker, leg.giver) not in routes}
     if not fees or fees.issuperset(instruction.legs):
         return set()

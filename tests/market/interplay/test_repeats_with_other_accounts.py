@@ -1,5 +1,7 @@
 """Two fills of one order have one reference and one quantity. Their prices differ, so both must enter."""
 
+from itertools import product
+
 import pytest
 
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
@@ -37,10 +39,6 @@ TRADES = {
         [DELIVERY, leg("dave", "bob", SHARE, 5), leg("carol", "dave", CASH, 9_000)],
         ("carol", "alice"),
     ),
-    "the lower price of a venue that deals": (
-        [leg("alice", "sse", BOND, 10), leg("sse", "bob", BOND, 10), leg("bob", "sse", CASH, 1_050)],
-        ("sse", "alice"),
-    ),
 }
 
 
@@ -61,3 +59,25 @@ def test_the_salt_omits_a_fee_in_another_money_than_the_price():
         return entry_salt(instruct("sse", legs, origin=Origin.VENUE, reference="ORDER-7"))
 
     assert salt(3) == salt(4)
+
+
+HIDDEN = {
+    "the prices of a venue that deals": (
+        [leg("alice", "sse", BOND, 10), leg("sse", "bob", BOND, 10)],
+        [("bob", "sse"), ("sse", "alice")],
+    ),
+    "the prices of a venue that passes on the cash": ([DELIVERY], [("bob", "sse"), ("sse", "alice")]),
+    "the venue's fee for a free delivery": ([DELIVERY], [("bob", "sse")]),
+    "the deliverer's fee for a free delivery": ([DELIVERY], [("alice", "broker")]),
+}
+
+
+@pytest.mark.parametrize("name", HIDDEN)
+def test_no_amount_that_a_side_may_not_see_can_be_tried_against_the_identifier(name):
+    deliveries, routes = HIDDEN[name]
+
+    def salt(amounts):
+        legs = *deliveries, *(leg(*route, CASH, amount) for route, amount in zip(routes, amounts, strict=True))
+        return entry_salt(instruct("sse", legs, origin=Origin.VENUE, reference="ORDER-7"))
+
+    assert len({salt(amounts) for amounts in product((990, 1_010), repeat=len(routes))}) == 1
