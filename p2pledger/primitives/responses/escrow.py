@@ -17,3 +17,14 @@ class HashLock:
     expires_ms: int
     preimage_hash: bytes
     preimage: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class HashLockConditions:
+    """What a claim needs besides the secret: a block from ``after_ms`` and ``after_height`` on, and signatures."""
+
+    after_ms: int
+    after_height: int
+    signers: tuple[bytes, ...]
+    threshold: int
+    """How many of the ``signers`` must sign the claim."""

@@ -65,6 +65,13 @@ class AccountKeys:
 
 
 @dataclass(frozen=True, slots=True)
+class FormerKeys:
+    """The public keys that a party has removed from its accounts, in ascending order."""
+
+    keys: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class GuardiansLine:
     """An account's recovery policy: the guardians who may replace its keys, and their threshold and time lock."""
 

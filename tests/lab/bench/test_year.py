@@ -82,7 +82,12 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     unplayed.add("affirmation")  # No side waits at the end of a day.
     unplayed |= {"application", "application_events", "application_query"}  # Its genesis names none.
     refused = {name for name, view in after["views"].items() if view["refusal"]}
-    assert refused == {*unplayed, "hash_lock", "reorganisation"}  # The split of day 10 has retired.
+    assert refused == {
+        *unplayed,
+        "hash_lock",
+        "hash_lock_conditions",
+        "reorganisation",
+    }  # The split of day 10 has retired.
     read = {name: view["rows"] - before["views"][name]["rows"] for name, view in after["views"].items()}
     assert read["netting"] == 0
     assert max(read.values()) < 10, read

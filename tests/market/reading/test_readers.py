@@ -208,6 +208,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "sale": (sale.id,),
         "route": (ALICE, BOB, BOND, 1, CASH, ()),
         "hash_lock": (held.id,),
+        "hash_lock_conditions": (held.id,),
         "cross_trade": (bytes(32),),  # cross_ledger/test_views.py asks as a party and as a stranger
         "cross_trades": (ALICE, b""),
         "sales": (ALICE, b""),
@@ -246,6 +247,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "frozen_units": ((ALICE,), b""),
         "key_names": (ALICE,),
         "account_keys": (ALICE, (), (), b""),
+        "former_keys": (ALICE,),
         "labels": ((ALICE,),),
         "customer_holdings": (ALICE, b""),
         "record_summaries": ((repo.id, loan.id),),

@@ -14,6 +14,7 @@ from p2pledger.market.feature import (
 )
 from p2pledger.market.features.accounts.causes import CAUSES
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.features.accounts.former_keys import FormerKeysRow
 from p2pledger.market.features.accounts.key_names import KeyNamesRow, key_names
 from p2pledger.market.features.accounts.markers import MarkerRow
 from p2pledger.market.features.accounts.rules import RULES
@@ -33,7 +34,7 @@ def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
 
 ACCOUNTS: Final = Feature(
     name="accounts",
-    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow, KeyNamesRow, MarkerRow),
+    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow, KeyNamesRow, MarkerRow, FormerKeysRow),
     rules=RULES,
     scheduled_tasks={},
     views=(View("key_names", key_names, (fields.Account("account"),), Tells.OWN),),

@@ -16,6 +16,7 @@ from p2pledger.market.conditions import money, permissions
 from p2pledger.market.conditions.instruments import inherit_units
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.programs import require_no_program
+from p2pledger.market.features.accounts.former_keys import note_removed_keys
 from p2pledger.market.features.accounts.key_names import update_key_names
 from p2pledger.market.features.accounts.markers import MarkerRow, make_marker
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, require_in
@@ -216,7 +217,7 @@ class SetPolicyRule:
     who may     the account's signers
     signed by   account
     needs       a policy of the next version; distinct, visible names, only for its keys
-    changes     the account's policy, from the next transaction on; the names of its keys
+    changes     the account's policy, from the next transaction on; the names of its keys; its party's former keys
     refuses     bad_policy_version, bad_key_name
     """
 
@@ -228,6 +229,7 @@ class SetPolicyRule:
         if operation.policy.version != row.policy.version + 1:
             raise Refused(Reason.BAD_POLICY_VERSION)
         update_key_names(books, operation.account, operation.policy, operation.key_names)
+        note_removed_keys(books, block, operation.account, row.policy, operation.policy)
         books.put_account(operation.account, replace(row, policy=operation.policy))
 
 

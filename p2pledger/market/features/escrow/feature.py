@@ -41,7 +41,10 @@ def declare_escrow(catalogue: Catalogue) -> Feature:
         rows=(EscrowRow,),
         rules=RULES,
         scheduled_tasks={DueKind.ESCROW_EXPIRY: expire_escrow},
-        views=(View("hash_lock", views.hash_lock, (Reference("escrow"),), Tells.OWN),),
+        views=(
+            View("hash_lock", views.hash_lock, (Reference("escrow"),), Tells.OWN),
+            View("hash_lock_conditions", views.hash_lock_conditions, (Reference("escrow"),), Tells.OWN),
+        ),
         indexes=(indexes.OPEN_ESCROWS, indexes.FULFILLED_ESCROWS, indexes.ESCROWS_BY_ASSET),
         invariants=(partial(check_encumbrances, catalogue),),
         encumbrancers=(Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),),

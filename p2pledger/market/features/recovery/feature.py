@@ -31,6 +31,7 @@ RECOVERY: Final = Feature(
     scheduled_tasks={DueKind.RECOVERY: rules.complete_recovery, DueKind.GUARDIANS: rules.change_guardians},
     views=(
         View("recovery", views.recovery, (Account("account"),), Tells.OWN),
+        View("former_keys", views.former_keys, (Account("account"),), Tells.OWN),
         View(
             "account_keys",
             views.account_keys,

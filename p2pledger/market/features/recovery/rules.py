@@ -29,6 +29,7 @@ from p2pledger.market.conditions.membership import RecoveredRow
 from p2pledger.market.conditions.parties import has_role, holder_of, party_named
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.sub_accounts import require_no_sub_account
+from p2pledger.market.features.accounts.former_keys import note_removed_keys
 from p2pledger.market.features.accounts.key_names import update_key_names
 from p2pledger.market.features.governance.seats import voter_of
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -109,6 +110,12 @@ def pending_recovery(books: Books, account: bytes) -> RecoveryRow | None:
     """Return an account's recovery if its time lock is running, else None."""
     row = books.row(RecoveryRow, RecoveryRow.key(account))
     return row if row is not None and row.status is RecoveryStatus.PENDING else None
+
+
+def unsuspended_policy(books: Books, account: bytes) -> Policy:
+    """Return an account's signing policy, or the one that a recovery has suspended."""
+    row = books.row(RecoveryRow, RecoveryRow.key(account))
+    return row.suspended[0] if row is not None and row.suspended else require_account(books, account).policy
 
 
 class SetRecoveryRule:
@@ -232,6 +239,7 @@ def complete_recovery(books: Books, block: BlockContext, account: bytes) -> int:
             return 1
         books.put(GuardiansRow, GuardiansRow.key(account), None)
     _drop_change(books, account)
+    note_removed_keys(books, block, account, unsuspended_policy(books, account), row.policy)
     _set_policy(books, account, row.policy)
     update_key_names(books, account, row.policy)
     books.put(RecoveryRow, RecoveryRow.key(account), replace(row, suspended=(), status=RecoveryStatus.COMPLETED))
@@ -256,6 +264,7 @@ def hand_over(books: Books, block: BlockContext, account: bytes, policy: Policy)
     """
     require_no_program(books, account)
     require_no_sub_account(books, account)
+    note_removed_keys(books, block, account, unsuspended_policy(books, account), policy)
     if holder_of(books, account) != account:
         _drop_change(books, account)
         books.put(GuardiansRow, GuardiansRow.key(account), None)

@@ -6,7 +6,15 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Account
-from p2pledger.market.features.recovery.rules import GuardiansChange, RecoveryRow, guardians_of, pending_recovery
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.accounts.former_keys import former_keys_of
+from p2pledger.market.features.recovery.rules import (
+    GuardiansChange,
+    RecoveryRow,
+    guardians_of,
+    pending_recovery,
+    unsuspended_policy,
+)
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import Pager, cursor_of, page_of
@@ -18,6 +26,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import (
     AccountKeys,
     AccountKeysLine,
+    FormerKeys,
     GuardiansLine,
     KeyLine,
     Recovery,
@@ -49,8 +58,19 @@ def recovery(read: Reading, fields: Fields) -> Recovery:
     ]
     row = books.row(RecoveryRow, RecoveryRow.key(account))
     suspended, latest = ((), ()) if row is None else (row.suspended, (_line(row),))
-    policy = suspended[0] if suspended else require_account(books, account).policy
+    policy = unsuspended_policy(books, account)
     return Recovery(account, policy.threshold, _keys(policy), bool(suspended), tuple(policies), latest)
+
+
+def former_keys(read: Reading, fields: Fields) -> FormerKeys:
+    """The latest keys that an account or its party's other accounts have removed, unless the party itself has them."""
+    books, account = read.books, fields.binary("account", 32)
+    read.require_account(account)
+    if not read.scope.may_read_any(guardians_of(books, account).guardians):
+        read.scope.require("the former keys of", [account])
+    party = holder_of(books, account)
+    removed = {*former_keys_of(books, party), *former_keys_of(books, account)}  # It may have been registered later.
+    return FormerKeys(tuple(sorted(removed - dict(unsuspended_policy(books, party).keys).keys())))
 
 
 def account_keys(read: Reading, fields: Fields) -> AccountKeys:
@@ -107,8 +127,7 @@ def recovery_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterat
 
 def _unrecovered_accounts(read: Reading, account: bytes, row: RecoveryRow, accounts: set[bytes]) -> list[bytes]:
     """Return the other accounts in which a key that this recovery replaces would stay in force."""
-    before = row.suspended[0] if row.suspended else require_account(read.books, account).policy
-    replaced = dict(before.keys).keys() - dict(row.policy.keys).keys()
+    replaced = dict(unsuspended_policy(read.books, account).keys).keys() - dict(row.policy.keys).keys()
     return [
         other
         for other in sorted(accounts - {account})

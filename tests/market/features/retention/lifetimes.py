@@ -6,7 +6,7 @@ from p2pledger.market.conditions.retired import Horizon
 from p2pledger.market.features.settlement.fails.parts import Pieces
 
 STANDING = {
-    "accounts": "Account Asset Holding Lock Register FinalityRow KeyNamesRow MarkerRow",
+    "accounts": "Account Asset Holding Lock Register FinalityRow KeyNamesRow MarkerRow FormerKeysRow",
     # Validator sets prove old blocks to light clients, and evidence bars a key for good.
     "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
     "ReplacedKeyRow DecisionRow Ranked Ranking StakeTotal",
