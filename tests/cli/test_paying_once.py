@@ -1,7 +1,8 @@
 """Doing it again never pays again: every command and library call that moves assets is repeated in three ways.
 
 The inventory comes from the command tree, the class ``Ledger`` and the schemas. A new command or call fails
-``test_no_way_is_forgotten`` until it is in ``paying.WAYS``, or in one of the lists below.
+``test_no_way_is_forgotten`` until it is in ``paying.WAYS``, or in one of the lists below. The generated commands and
+calls are in ``test_repeating_each_operation.py``.
 
 Two things are meant to repeat: a library call without ``once``, and a command without ``--once`` that follows a
 finished one or runs beside it (``test_interrupted_commands.py``).
@@ -9,21 +10,18 @@ finished one or runs beside it (``test_interrupted_commands.py``).
 
 import inspect
 import os
-import random
 import signal
 import socket
 import subprocess
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 import typer
 
-from p2pledger import Client, InvalidInput, Ledger, P2PLedgerError, sync
+from p2pledger import Ledger, sync
 from p2pledger.cli.app import app
-from p2pledger.cli.output import command
-from p2pledger.cli.trading.market import send_operation
 from p2pledger.cli.trading.operation_parsing import OperationCommand
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.remote import table_rows
@@ -31,15 +29,11 @@ from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.hosting.children import module_command
 from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY, found_money
-from p2pledger.primitives.chain.transactions import SignedTransaction
-from p2pledger.primitives.market.drafts import encode_operations
-from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from tests.cli.paying import CALLS, COMMANDS, DOLLAR, NOTE, SHARE, WAYS, A, B, run_in_process
 from tests.client.api.market_calls import BOND, CASH
 from tests.forking import REPOSITORY
 from tests.market.features.applications.probe import Probe
 from tests.polling import wait_until
-from tests.primitives.written_fields import written_fields
 from tests.services.relay.linked_trades import SMALL
 
 QUICK = ("tx transfer", "draft send", "trade")
@@ -258,69 +252,3 @@ def test_a_repeat_pays_nothing(name, request, tmp_path):
     paid = wait_until(books, lambda now: now != before)
     assert (run(), books()) == (way.repeat_codes[1], paid)
     assert name not in COMMANDS or not list(cluster.directory.glob("unfinished/*"))
-
-
-UNBUILT_COMMANDS = """
-    announce_reorganisation call_program correct_instruction fulfil_escrow grow_program publish_program_file
-    reveal_secret sweep_program wake_program
-"""
-"""Operations whose commands check a record that the sample values do not fit, and so send nothing here."""
-UNBUILT_CALLS = f"""{UNBUILT_COMMANDS}
-    activate_rules agree_link agree_margin allocate attest attest_latency cancel_options cancel_task
-    change_repo_rate checkpoint_link close_cycle declare_default deliver_repo_part end_contract exercise_options
-    fund_action join_market leave_market novate_repo open_sub_account pair_off_repos record_leaver relay_validators
-    relay_votes report report_fork reprice_repo roll_repo set_validators stamp_draft substitute_repo withdraw_action
-    withdraw_vote
-"""
-"""The same for the library, which also reads the record to find the signers."""
-
-
-class Lost(P2PLedgerError):
-    """The connection fails just when a transaction is submitted."""
-
-
-@pytest.mark.slow
-def test_every_operation_is_repeated_as_the_same_payment(market, monkeypatch):
-    """Generated commands and ``ledger.market``: a repeat has the first one's bytes, or else its key and request."""
-    sent, built = [], {"command": set(), "call": set()}
-
-    async def submit(self, transactions):
-        sent.extend(transactions)
-        raise Lost("lost")
-
-    @command
-    def send(name, fields, directory):
-        send_operation(name, fields, [A], directory, "", False, 60.0, None, False, None)
-
-    def attempts(*calls):
-        sent.clear()
-        for attempt in calls:
-            with suppress(SystemExit, InvalidInput, Lost):
-                attempt()
-        return [*sent]
-
-    def keys_of(transactions):
-        keys = [SignedTransaction.decode(each).transaction.once for each in transactions]
-        return [(each.key, each.request, each.is_strict) for each in keys]
-
-    ledgers = market.ledger(), market.ledger()
-    existing = {"policy": f"1 of {A}", "book": "B", "otc": False}
-    payment = ledgers[0].operation("transfer", source=A, target=B, asset=BOND, amount=1)
-    nested = [each.hex() for each in encode_operations([payment])]
-    monkeypatch.setattr(Client, "submit", submit)
-    for name, kind in OPERATIONS_BY_NAME.items():
-        fields = written_fields(kind, random.Random(kind.code), [A], [BOND])
-        fields.pop("salt", None)
-        fields |= {field: value for field, value in existing.items() if field in fields}
-        if name in ("post_draft", "add_approval_step"):
-            fields["operations"] = nested
-        if found := attempts(*[partial(send, name=name, fields=fields, directory=market.directory)] * 2):
-            assert found == found[:1] * 2, name
-            built["command"].add(name)
-        if found := attempts(*(partial(getattr(each.market, name), **fields, once=name) for each in ledgers)):
-            assert keys_of(found) == [(*keys_of(found)[0][:2], True)] * 2, name
-            built["call"].add(name)
-        for record in market.directory.glob("unfinished/*"):
-            record.unlink()
-    assert OPERATIONS_BY_NAME.keys() - built["command"] == set(UNBUILT_COMMANDS.split())
-    assert OPERATIONS_BY_NAME.keys() - built["call"] == set(UNBUILT_CALLS.split())

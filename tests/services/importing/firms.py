@@ -1,12 +1,11 @@
 """Two firms with their own directories and blotters."""
 
-from contextlib import nullcontext
 from dataclasses import replace
 from datetime import timedelta
 
 from p2pledger import InvalidInput, Refused, sync
 from p2pledger.services.importing import Format, import_market_sync
-from tests.services.importing.imports import TODAY, booking_both_sides
+from tests.services.importing.imports import TODAY
 from tests.services.venues.files import directory_of
 
 SELLER, BUYER, BOND = "broker-1", "broker-2", "CND100000017@CSDC"
@@ -33,11 +32,9 @@ class Firms:
 
     def load(self, party, *rows, own_side=True, account="", other="", place="", with_mismatches=False, **options):
         """Import a file. Most callers build trade breaks on purpose, so only ``with_mismatches`` lists those."""
-        has_both_keys = self.homes[party] == self.cluster.directory
-        path = self.file(party, *rows, account=account, other=other, own_side=own_side or has_both_keys)
+        path = self.file(party, *rows, account=account, other=other, own_side=own_side)
         format = Format(defaults={"place_of_trade": place} if place else {})
-        with booking_both_sides() if has_both_keys and not own_side else nullcontext():
-            report = import_market_sync(path, self.homes[party], format=format, **options)
+        report = import_market_sync(path, self.homes[party], format=format, **options)
         return report if with_mismatches else without_mismatches(report)
 
     def sign_tasks(self, party, *, separate=False):

@@ -4,13 +4,12 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
 from p2pledger import Keypair, sync
+from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.importing import Report, import_market_sync
-from p2pledger.services.importing.trades import Trades
 from tests.polling import wait_until
 
 BOND = "XS9900000019"
@@ -53,6 +52,16 @@ class Desk:
             held = ledger.holdings(who)
         return held.get(f"{BOND}@CCDC", 0), held.get("CNY@ICBC", 0)
 
+    def affirm(self, who: str = BO) -> None:
+        """Agree to every side that waits for a party, and settle those that are due."""
+        with self.ledger() as ledger:
+            for line in ledger.client.instructions(ledger.names().accounts[who]).statement.lines:
+                if (line.processing, line.matching) == ("accepted", "unmatched"):
+                    digest = ledger.client.instruction(line.id).statement.digest
+                    ledger.market.affirm(instruction=line.id.hex(), account=who, legs=digest).check()
+                    if day_text(line.settle_day) <= str(TODAY):
+                        ledger.market.settle(instruction=line.id.hex(), by=who).check()
+
     def next_morning(self) -> None:
         """No settlement time of ``open_market`` passes during the test."""
         self.cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(1)}T01:00Z") - datetime.now(UTC))
@@ -73,18 +82,6 @@ def started(folder: Path, **options) -> sync.Cluster:
 def desk(tmp_path: Path) -> Iterator[Desk]:
     with started(tmp_path) as cluster:
         yield Desk(cluster, tmp_path)
-
-
-def booking_both_sides():
-    """Make a party's rows book both sides, as rows without references do, and as all did in release 0.7.0."""
-    return patch.object(Trades, "_is_side", lambda self, party: False)
-
-
-@pytest.fixture
-def both_sides() -> Iterator[None]:
-    """One blotter settles alone, so that holdings show how it was read."""
-    with booking_both_sides():
-        yield
 
 
 def places(report: Report) -> list[tuple[str, int, str]]:

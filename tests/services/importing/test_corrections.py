@@ -21,7 +21,6 @@ from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.importing import Counts, Format, Report, import_market_sync
 from tests.services.importing.files import with_part
 from tests.services.importing.imports import ANN, BO, BOND, HEADERS, MARKET, TODAY, Desk, places, started, trade
-from tests.services.importing.imports import both_sides as both_sides
 from tests.services.importing.imports import desk as desk
 from tests.services.venues.files import directory_of
 
@@ -459,7 +458,6 @@ def command(desk: Desk, *words: object):
 
 @pytest.mark.quick_cases("english-options0")
 @pytest.mark.parametrize(("style", "options"), [(english, []), (german, ["--party", ANN]), (chinese, ["--correct"])])
-@pytest.mark.usefixtures("both_sides")
 def test_a_house_style_imports_unedited_and_so_does_its_correction(tmp_path: Path, style, options: list) -> None:
     with started(tmp_path) as cluster:
         desk, path = Desk(cluster, tmp_path), tmp_path / "house.xlsx"
@@ -475,8 +473,9 @@ def test_a_house_style_imports_unedited_and_so_does_its_correction(tmp_path: Pat
         corrected = [(1, True, 1_100, 11_316.80, "amend"), (2, False, 30, 310.25, ""), (3, True, 7, 70.00, "cancel")]
         style(path, TODAY, [*corrected, (4, False, 5, 1_000.00, "")])
         report = json.loads(command(desk, path, "--json", *options).stdout)
-        assert [each["steps"] for each in report["corrections"]] == [["cancel", "rebook"], ["cancel"]], report
+        assert [each["steps"] for each in report["corrections"]] == [["correct"], ["cancel"]], report
         assert (report["is_complete"], report["sheets"][0]["totals"]) == (True, {"CNY": "12627.05"})
+        desk.affirm()
         settle_all(desk, BO, 5_000 + 1_100 - 30 - 5)
         again = json.loads(command(desk, path, "--json", *options).stdout)
         assert (again["is_complete"], again["trades"]) == (True, {"settled": 3, "pending": 0, "cancelled": 1})

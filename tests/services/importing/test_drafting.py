@@ -1,11 +1,8 @@
 """A drafted mapping asks only what the file leaves open."""
 
-import pytest
-
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from tests.services.importing.files import questions
 from tests.services.importing.imports import ANN, BO, BOND, TODAY
-from tests.services.importing.imports import both_sides as both_sides
 from tests.services.importing.imports import desk as desk
 
 
@@ -15,7 +12,6 @@ def draft(desk, *lines):
     return draft_mapping(import_market_sync(path, desk.cluster.directory, format=format, dry_run=True), format)
 
 
-@pytest.mark.usefixtures("both_sides")
 def test_fees_balances_and_cash_events_are_proposed(desk):
     desk.run().check()
     text = draft(
@@ -29,6 +25,7 @@ def test_fees_balances_and_cash_events_are_proposed(desk):
     (mapping := desk.folder / "m.toml").write_text(text.replace('"?"', '"skip"'), "utf-8")
     report = import_market_sync(desk.folder / "statement.csv", desk.cluster.directory, format=Format.load(mapping))
     assert "1 skipped with Transaction = Coupon: row 3" in report.check().sheets[0].left_out
+    desk.affirm()
     assert desk.holdings(BO) == (4, 460.5)
 
 

@@ -12,7 +12,6 @@ from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from tests.services.importing.files import problems, read
 from tests.services.importing.imports import ANN, BO, BOND, TODAY, Desk, started
-from tests.services.importing.imports import both_sides as both_sides
 from tests.services.importing.imports import desk as desk
 from tests.services.venues.files import directory_of
 
@@ -31,6 +30,11 @@ def load(desk, format, *files, header=HEADER, **options):
     for path, rows in zip(paths, files, strict=True):
         path.write_text("\n".join([header, *rows]), encoding="utf-8")
     return import_market_sync(paths, desk.cluster.directory, format=format, **options)
+
+
+def bought(desk):
+    desk.affirm()
+    return desk.holdings(BO)[0]
 
 
 def entered(report):
@@ -209,7 +213,6 @@ def test_a_changed_row_does_not_leave_two_drafts(desk):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("both_sides")
 def test_face_amounts_need_a_face_value_and_the_ledger_overrules_the_settings(desk):
     desk.run().check()
 
@@ -220,23 +223,22 @@ def test_face_amounts_need_a_face_value_and_the_ledger_overrules_the_settings(de
     assert "asset set-face-value" in sell("A").problems[0].cause
     # Release 0.4.0 took the column for units, which is right for a face value of 1. Such a trade stays recognised.
     sell("A", Format(defaults=DEFAULTS, quantity_type="units", price_per=100)).check()
-    assert (entered(sell("A")), desk.holdings(BO)[0]) == (0, 40)
+    assert (entered(sell("A")), bought(desk)) == (0, 40)
     (settings := desk.cluster.directory / "messages/settings.toml").parent.mkdir()
     settings.write_text(f"[face_values]\n{BOND} = 10")
-    assert (entered(sell("B")), desk.holdings(BO)[0]) == (1, 44)
+    assert (entered(sell("B")), bought(desk)) == (1, 44)
     assert "with the quantity 40" in sell("A").problems[0].cause
     for new in (2, 0):
         rows = [f"{BOND};CCDC;Bond;20", "XS9900000027;CCDC;Note;1000"]
         report = load(desk, Format(), rows, header="instrument;register;name;face_value")
         assert report.check().tables["instruments"].new == new
-    assert (entered(sell("C")), desk.holdings(BO)[0]) == (1, 46)
+    assert (entered(sell("C")), bought(desk)) == (1, 46)
     load(desk, Format(), [f"{BO};XS9900000027;5000"], header="party;ISIN;Nominal").check()
     with desk.ledger() as ledger:
         assert ledger.holdings(BO)["XS9900000027@CCDC"] == 5
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("both_sides")
 def test_a_face_amount_without_a_price_is_not_taken_for_units(desk):
     desk.run().check()
     load(desk, Format(), [f"{BOND};CCDC;Bond;20"], header="instrument;register;name;face_value").check()
@@ -247,9 +249,9 @@ def test_a_face_amount_without_a_price_is_not_taken_for_units(desk):
 
     for row in ("Qty;Amount", "40;40.10"), ("Qty;Price;Amount", "40;;40.10"), ("Qty;Price;Amount", "40;;0"):
         assert "units or face amount" in sell("A", *row).problems[0].cause
-    assert (entered(sell("A", "Qty (CNY);Amount", "40;40.10")), desk.holdings(BO)[0]) == (1, 2)
-    assert (entered(sell("B", "Qty;Amount", "20;401")), desk.holdings(BO)[0]) == (1, 22)
-    assert (entered(sell("C", "Qty;Amount", "20;20.10", quantity_type="units")), desk.holdings(BO)[0]) == (1, 42)
+    assert (entered(sell("A", "Qty (CNY);Amount", "40;40.10")), bought(desk)) == (1, 2)
+    assert (entered(sell("B", "Qty;Amount", "20;401")), bought(desk)) == (1, 22)
+    assert (entered(sell("C", "Qty;Amount", "20;20.10", quantity_type="units")), bought(desk)) == (1, 42)
     assert sell("C", "Qty;Amount", "20;20.10").tables["trades"].present == 1
 
 

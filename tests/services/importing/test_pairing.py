@@ -19,11 +19,11 @@ def firms(request, tmp_path):
         yield Firms(cluster, tmp_path)
 
 
-def assert_settled_once(firms, blotters, units):
+def assert_settled_once(firms, blotters, units, modes=(False, True)):
     for party in blotters:
         assert firms.sign_tasks(party) == []
     assert firms.delivered() == units
-    for (party, rows), own_side in product(blotters.items(), (False, True)):
+    for (party, rows), own_side in product(blotters.items(), modes):
         report = firms.load(party, *rows, own_side=own_side)
         assert (entered(report), report.drafts, report.discrepancies) == (0, {}, ())
         assert report.trades["settled"] == len(rows)
@@ -45,7 +45,8 @@ def test_equal_trades_in_any_order_and_mode(firms, keys, first, second, monkeypa
     if first == BUYER:
         monkeypatch.setattr("p2pledger.services.importing.instructions._PAGE", 1)
     blotters, total = {first: [], second: []}, 0
-    modes = (False, False), (False, True), (True, False)
+    # With both keys, only a file's party says whose booking a row is.
+    modes = [(False, False), (False, True), (True, False)] if keys == "own" else [(True, True)]
     for at, (own_sides, signs) in enumerate(product(modes, {False, keys == "own"})):
         for party, numbers in ((first, "a"), (second, "ab"), (first, "b")):
             rows = [f"{party}-{at}{number},{4**at},10" for number in numbers]
@@ -54,7 +55,7 @@ def test_equal_trades_in_any_order_and_mode(firms, keys, first, second, monkeypa
             if signs:
                 assert firms.sign_tasks(first) + firms.sign_tasks(second) == []
         total += 2 * 4**at
-    assert_settled_once(firms, blotters, total)
+    assert_settled_once(firms, blotters, total, {mode for mode, _ in modes})
 
 
 @pytest.mark.slow
@@ -220,12 +221,9 @@ def test_a_customers_trade_settles_in_its_sub_account(firms):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keys", ["own", "both"])
-def test_a_retired_trade_is_not_entered_again(tmp_path, keys):
+def test_a_retired_trade_is_not_entered_again(tmp_path):
     with started(tmp_path, index=True, overrides={"retention_days": 1, "duplicate_window_days": 30}) as cluster:
         firms = Firms(cluster, tmp_path)
-        if keys == "both":
-            firms.homes = dict.fromkeys(firms.homes, cluster.directory)
         firms.load(SELLER, "S-1,1,10", "S-2,4,10", own_side=False).check()
         firms.load(BUYER, "B-1,1,10", own_side=False).check()
         firms.sign_tasks(BUYER)

@@ -13,7 +13,7 @@ from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.pairing import Pairing
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
-from tests.services.importing.imports import TODAY, booking_both_sides, started
+from tests.services.importing.imports import TODAY, started
 from tests.services.venues.files import directory_of
 
 pytestmark = pytest.mark.slow
@@ -51,13 +51,13 @@ def test_affirming_leaves_the_imported_side_of_another_day(firms):
 
 
 def test_a_correction_does_not_repeat_the_other_firms_trade(firms):
-    firms.homes = dict.fromkeys(firms.homes, firms.cluster.directory)
     firms.load(SELLER, "S,7,70", own_side=False).check()
     firms.load(BUYER, "B,8,70", own_side=False, separate=["B"]).check()
+    assert firms.sign_tasks(SELLER, separate=True) + firms.sign_tasks(BUYER, separate=True) == []
     [problem] = firms.load(BUYER, "B,7,70", own_side=False, correct=True).problems
     assert "new reference" in problem.cause
     firms.load(BUYER, "B2,7,70,,B", own_side=False).check()
-    assert firms.delivered() == 7
+    assert (firms.sign_tasks(SELLER), firms.delivered()) == ([], 7)
 
 
 def test_a_reload_does_not_merge_a_draft_with_a_separate_trade(firms):
@@ -314,19 +314,19 @@ def load_without_party(firms, *rows, **options):
 
 
 def load_with_both_keys(firms, party, *rows, **options):
+    """Import a party's blotter, or without a party a file that books both sides."""
     if not party:
         return load_without_party(firms, *rows, **options)
-    with booking_both_sides():
-        return import_market_sync(firms.file(party, *rows), firms.cluster.directory, **options)
+    return import_market_sync(firms.file(party, *rows), firms.cluster.directory, **options)
 
 
-@pytest.mark.parametrize(("first", "second"), [("", ""), ("", SELLER), ("", BUYER), (BUYER, "")])
-def test_equal_terms_are_refused_if_one_file_names_no_party(firms, first, second):
+@pytest.mark.parametrize("first", ["", BUYER])
+def test_equal_terms_are_refused_if_the_file_names_no_party(firms, first):
     assert entered(load_with_both_keys(firms, first, "A1,7,70")) == 1
     assert entered(load_with_both_keys(firms, first, "A1,7,70", "A2,7,70")) == 1
-    assert_refused(load_with_both_keys(firms, second, "B1,7,70"), "these terms")
-    assert entered(load_with_both_keys(firms, second, "B1,7,70", "B2,8,91", separate=["B1", "B2"])) == 2
-    assert firms.delivered() == 29
+    assert_refused(load_without_party(firms, "B1,7,70"), "these terms")
+    assert entered(load_without_party(firms, "B1,7,70", "B2,8,91", separate=["B1", "B2"])) == 2
+    assert firms.delivered() == (15 if first else 29)  # The buyer's sides wait for the seller's.
 
 
 def test_a_file_without_a_party_meets_other_files_drafts_and_venues(firms):
@@ -339,10 +339,9 @@ def test_a_file_without_a_party_meets_other_files_drafts_and_venues(firms):
 
 
 @pytest.mark.parametrize("step", ["list_trades", "enter"])
-@pytest.mark.parametrize("parties", [(SELLER, BUYER), ("", "")], ids=["named", "unnamed"])
-def test_two_imports_with_both_keys_run_at_once(firms, monkeypatch, step, parties):
+def test_two_imports_with_both_keys_run_at_once(firms, monkeypatch, step):
     reports, elsewhere = [], directory_of(firms.cluster, firms.folder / "elsewhere", SELLER, BUYER)
-    file = firms.file(BUYER, "B,7,70") if parties[1] else file_without_party(firms, "B,7,70")
+    file = file_without_party(firms, "B,7,70")
 
     async def overtake(self, sender):
         monkeypatch.undo()
@@ -350,19 +349,16 @@ def test_two_imports_with_both_keys_run_at_once(firms, monkeypatch, step, partie
         await getattr(self, step)(sender)
 
     monkeypatch.setattr(Pairing, step, overtake)
-    reports.append(load_with_both_keys(firms, parties[0], "A,7,70"))
+    reports.append(load_without_party(firms, "A,7,70"))
     assert firms.delivered() == 7
     assert_refused(reports[step == "list_trades"], "another import")
-    if all(parties):
-        load_with_both_keys(firms, SELLER, "A,7,70").check()
-        load_with_both_keys(firms, BUYER, "B,7,70").check()
-        assert firms.delivered() == 7
 
 
 def test_a_cancelled_trade_of_the_other_file_stops_no_row(firms):
-    load_with_both_keys(firms, SELLER, "A,7,70").check()
-    load_with_both_keys(firms, SELLER, "A,7,70,cancel").check()
-    assert (entered(load_with_both_keys(firms, BUYER, "B,7,70")), firms.delivered()) == (1, 7)
+    firms.homes = dict.fromkeys(firms.homes, firms.cluster.directory)
+    firms.load(SELLER, "A,7,70", own_side=False).check()
+    firms.load(SELLER, "A,7,70,cancel", own_side=False).check()
+    assert (entered(firms.load(BUYER, "B,7,70", own_side=False)), firms.delivered()) == (1, 7)
 
 
 def test_a_row_with_both_keys_is_refused_beside_a_draft_of_version_7(tmp_path, p2pledger):
@@ -370,15 +366,15 @@ def test_a_row_with_both_keys_is_refused_beside_a_draft_of_version_7(tmp_path, p
         firms = Firms(cluster, tmp_path)
         firms.load(SELLER, "S,7,70", own_side=False).check()
         upgrade(firms, p2pledger)
-        assert_refused(load_with_both_keys(firms, BUYER, "B,7,70"), "draft")
+        assert_refused(load_without_party(firms, "B,7,70"), "draft")
         assert firms.sign_tasks(BUYER) == []
         assert len(load_with_both_keys(firms, BUYER, "B,7,70").check().paired) == 1
         assert firms.delivered() == 7
 
 
 @pytest.mark.parametrize("is_signed", [False, True])
-@pytest.mark.parametrize(("party", "drafter"), [(SELLER, BUYER), ("", BUYER), ("", SELLER)])
-def test_a_firm_drafts_a_trade_just_before_an_operator_lists_it(firms, monkeypatch, party, drafter, is_signed):
+@pytest.mark.parametrize("drafter", [BUYER, SELLER])
+def test_a_firm_drafts_a_trade_just_before_an_operator_lists_it(firms, monkeypatch, drafter, is_signed):
     signer = SELLER if drafter == BUYER else BUYER
 
     def draft():
@@ -392,18 +388,15 @@ def test_a_firm_drafts_a_trade_just_before_an_operator_lists_it(firms, monkeypat
         await self.list_trades(sender)
 
     monkeypatch.setattr(Pairing, "list_trades", overtake)
-    report = load_with_both_keys(firms, party, "A,7,70")
-    if party:
-        load_with_both_keys(firms, party, "A,7,70").check()
+    report = load_without_party(firms, "A,7,70")
     assert (firms.sign_tasks(signer), firms.delivered()) == ([], 7)
     assert_refused(report, "drafted during this import")
 
 
-@pytest.mark.parametrize("party", [SELLER, BUYER, ""])
-def test_both_firms_complete_a_trade_just_before_an_operator_lists_it(firms, monkeypatch, party):
+def test_both_firms_complete_a_trade_just_before_an_operator_lists_it(firms, monkeypatch):
     def complete():
-        firms.load(SELLER if party == BUYER else BUYER, "B,7,70", own_side=False).check()
-        firms.load(party or SELLER, "A,7,70", own_side=False).check()
+        firms.load(BUYER, "B,7,70", own_side=False).check()
+        firms.load(SELLER, "A,7,70", own_side=False).check()
 
     async def overtake(self, sender):
         monkeypatch.undo()
@@ -411,9 +404,9 @@ def test_both_firms_complete_a_trade_just_before_an_operator_lists_it(firms, mon
         await self.list_trades(sender)
 
     monkeypatch.setattr(Pairing, "list_trades", overtake)
-    report = load_with_both_keys(firms, party, "A,7,70")
+    report = load_without_party(firms, "A,7,70")
     assert firms.delivered() == 7
-    assert_refused(report, "during this import" if party else "has these terms")
+    assert_refused(report, "has these terms")
 
 
 @pytest.mark.parametrize("party", [SELLER, ""])
@@ -429,13 +422,10 @@ def test_an_operator_imports_a_trade_just_before_a_firm_drafts_it(firms, monkeyp
     assert (len(report.paired), len(report.problems)) == ((1, 0) if party else (0, 1))
 
 
-@pytest.mark.parametrize("second", ["", BUYER])
-def test_a_blotter_is_compared_although_the_import_lists_its_parties(firms, second):
+def test_a_blotter_is_compared_although_the_import_lists_its_parties(firms):
     (parties := firms.folder / "parties.csv").write_text(f"name,roles,country\n{SELLER},broker,CN\n{BUYER},broker,CN")
     import_market_sync([parties, file_without_party(firms, "A,7,70")], firms.cluster.directory).check()
-    file = firms.file(second, "B,7,70") if second else file_without_party(firms, "B,7,70")
-    with booking_both_sides():
-        report = import_market_sync([parties, file], firms.cluster.directory)
+    report = import_market_sync([parties, file_without_party(firms, "B,7,70")], firms.cluster.directory)
     assert firms.delivered() == 7
     assert_refused(report, "these terms")
 
@@ -453,5 +443,5 @@ def test_the_search_for_retired_trades_goes_on_after_the_days_before_a_firms_reg
             ledger.market.affirm(instruction=sold, account="Late", legs=digest).check()
         for _ in range(3):
             firms.delivered(3)
-        with booking_both_sides():
-            assert_refused(import_market_sync(firms.file("Late", "B,7,0"), cluster.directory), "a retired trade")
+        path = firms.file("Late", "B,7,0", own_side=False)
+        assert_refused(import_market_sync(path, directory_of(cluster, tmp_path / "Late", "Late")), "a retired trade")

@@ -8,7 +8,7 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.services.importing import Format, import_market_sync, read_rows
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered, without_mismatches
-from tests.services.importing.imports import TODAY, booking_both_sides, started
+from tests.services.importing.imports import TODAY, started
 
 VENUE = "VENUE-A"
 
@@ -110,9 +110,13 @@ def test_a_row_in_doubt_can_be_cancelled_or_declared_separate(market):
 
 @pytest.mark.slow
 def test_only_an_explicit_venue_turns_a_row_of_both_sides_into_a_side(market):
-    with booking_both_sides():
-        assert len(market.run(market.blotter(f"a,1,{VENUE}", "b,2", header="MIC"), format=Format()).check().drafts) == 2
-        assert not market.run(market.blotter(f"c,4,{VENUE}"), format=Format()).check().drafts
+    def load(*rows, header):
+        path = market.blotter(*rows, header=header)
+        path.write_text(path.read_text().replace("party,counterparty,side", "seller,buyer").replace(",sell,", ","))
+        return market.run(path, format=Format()).check()
+
+    assert len(load(f"a,1,{VENUE}", "b,2", header="MIC").drafts) == 2
+    assert not load(f"c,4,{VENUE}", header="place_of_trade").drafts
     assert market.places("c") == [(VENUE, "awaits_report")]
 
 
