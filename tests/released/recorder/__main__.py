@@ -1,4 +1,4 @@
-"""Record the JSON responses, the chains and the stored data of a release, with that release's own code.
+"""Record the documented surface, the chains and the stored data of a release, with that release's own code.
 
     python -m tests.released.recorder COMMIT [--only PART]... [--cases FOLDER]
 
@@ -8,10 +8,11 @@ record a release again to make a test pass. docs/internals/testing.md has the ot
 The scripts for ``chains`` and ``samples`` run under the release, not under today's code. So they import the release's
 module paths and test helpers, and must not follow when these move. They are written for release 0.7.0, and are adapted
 to the next one when that is recorded. The scripts for an earlier release are this folder as of its successor. The other
-parts work with every release.
+parts need no adapting.
 """
 
 import argparse
+import json
 import lzma
 import os
 import subprocess
@@ -21,9 +22,10 @@ from pathlib import Path
 
 from tests.released.history import RECORDED, environment_of, program_of
 from tests.released.recorder.networks import record_clusters, record_markets
+from tests.released.surface.manual import listed_values, read_promises
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("responses", "clusters", "markets", "chains", "samples")
+PARTS = ("surface", "clusters", "markets", "chains", "samples")
 IGNORED = (
     "--ignore=tests/market/days",
     "--ignore=tests/market/features/applications",
@@ -75,9 +77,11 @@ def record_chains(program: Path, folder: Path, cases: Path | None) -> None:
         run(program, HERE / "choose.py", folder, *logs)
 
 
-def record_responses(program: Path, folder: Path) -> None:
-    described = subprocess.check_output([sys.executable, HERE.parent / "responses.py"], cwd=program)
-    (folder / "responses.json.xz").write_bytes(lzma.compress(described))
+def record_surface(program: Path, folder: Path) -> None:
+    command = [sys.executable, HERE.parent / "surface" / "description.py"]
+    described = subprocess.check_output(command, cwd=program, input=json.dumps(read_promises(program)), text=True)
+    surface = {**json.loads(described), "values": listed_values(program)}
+    (folder / "surface.json.xz").write_bytes(lzma.compress(json.dumps(surface).encode()))
 
 
 def main() -> None:
@@ -93,8 +97,8 @@ def main() -> None:
     folder.mkdir(parents=True, exist_ok=True)
     os.environ.update(environment_of(program))
     parts = options.only or PARTS
-    if "responses" in parts:
-        record_responses(program, folder)
+    if "surface" in parts:
+        record_surface(program, folder)
     if "clusters" in parts:
         record_clusters(folder)
     if "markets" in parts:
