@@ -467,6 +467,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
         (10, 0, (
             ("bytes", 16, 16),
             ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 32),
         )),
     ),
     50: (  # instruct

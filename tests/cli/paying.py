@@ -60,7 +60,7 @@ def saved(folder, text, suffix):
 
 
 def draft_file(ledger, folder, *, is_signed=False):
-    draft, path = ledger.draft_of([transfer_call()]), folder / f"{os.urandom(4).hex()}.draft"
+    draft, path = ledger.draft_of([transfer_call(reference=new_name())]), folder / f"{new_name()}.draft"
     (ledger.sign(draft) if is_signed else draft).save(path)
     return str(path)
 

@@ -88,7 +88,7 @@ def agree(
     """Enter into a contract between two members, with the terms in a file. The ledger then makes its payments.
 
     Its currencies are ledger assets, such as CNY@ICBC. Both members sign, either with their keys in the directory or on
-    their own machines, with --draft. A repeat with the same contractID and terms is refused.
+    their own machines, with --draft. A repeat with the same contractID and terms is refused, from either side.
 
     \b
     Example: p2pledger contract agree loan.json --by broker-1 --with broker-2
@@ -96,8 +96,9 @@ def agree(
     import os
 
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.checks.confirmed_terms import require_no_mirror
     from p2pledger.primitives.market.contracts import AgreeContract
-    from p2pledger.primitives.market.repeats import with_derived_salt
+    from p2pledger.primitives.market.repeats import mirror_id, with_derived_salt
 
     remote, terms = RemoteNetwork(sending.directory), read_terms(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
@@ -109,6 +110,8 @@ def agree(
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     operation = cast("AgreeContract", with_derived_salt(operation))
     identifier = operation.id.hex()
+    if mirror_id(operation):
+        read_view(sending.directory, sending.node, lambda client, _: require_no_mirror(client, [operation]), reader)
     if write_text or document:
         sign = partial(with_text, operation=operation, path=write_text, document=document)
         operation, _ = read_view(sending.directory, sending.node, lambda client, _: sign(client), reader)

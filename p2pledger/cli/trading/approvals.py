@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, counted, emit, list_command, print_lis
 from p2pledger.cli.shared.approvals import print_request, request_approval, with_queue
 from p2pledger.cli.shared.draft_output import print_term_sheets
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text
 from p2pledger.client.api.preparing.references import resolve_identifier
@@ -103,7 +103,9 @@ def approve(identifier: _Request, sending: PlainSending, accept_risk: AcceptRisk
         queue.confirm = confirm_risks
         return await queue.approve(await _get(queue, identifier))
 
-    print_request(request := _run(sending, run, sending.timeout), sending.as_json, steps=False)
+    with risk_scope(accept_risk):
+        request = _run(sending, run, sending.timeout)
+    print_request(request, sending.as_json, steps=False)
     if request.refusals or request.status in ("rejected", "expired"):
         raise SystemExit(1)
 

@@ -138,6 +138,7 @@ def send(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
     from p2pledger.client.api.checks.hash_locks import confirm_claims
     from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
     from p2pledger.client.api.drafting.draft_stamps import require_single_route
@@ -152,6 +153,7 @@ def send(
             confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
             with risk_scope(accept_risk):
                 await confirm_claims(client, draft.transaction.operations)
+                await confirm_drafted(client, draft.transaction.operations)
                 await check_file(client, draft, allows_similar=separate)
                 await require_single_route(client, draft, "file")
             [earlier] = (await client.lookup([(draft.transaction.valid_until, draft.id)])).lines

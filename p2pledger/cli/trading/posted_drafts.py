@@ -51,7 +51,8 @@ def post(
     accept_risk: AcceptRiskOption = False,
     for_approval: ForApprovalOption = False,
     separate: Annotated[
-        bool, typer.Option("--separate", help="Post a further deal with terms that the other firm has booked.")
+        bool,
+        typer.Option("--separate", help="Post a further deal that equals your open draft or another firm's booking."),
     ] = False,
 ) -> None:
     """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
@@ -205,7 +206,8 @@ def sign_posted(
         return await drafts.signature_draft(named, account_named_by(drafts.names, who[0]), separate=separate)
 
     if path is None:
-        signed, waits = _session(run, common.directory, common.node, who[0], key, timeout_s, accept_risk)
+        with risk_scope(accept_risk):
+            signed, waits = _session(run, common.directory, common.node, who[0], key, timeout_s, accept_risk)
         _tell(signed, common.as_json, waits)
         return
     draft = _session(leave, common.directory, common.node, who[0])

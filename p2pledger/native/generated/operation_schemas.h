@@ -550,8 +550,9 @@ static const struct schema SCHEMAS_48[] = {{FIELDS_48_0, 4, 3, 0}, {NULL, 0, 0, 
 static const struct field FIELDS_49_0[] = {
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
 };
-static const struct schema SCHEMAS_49[] = {{FIELDS_49_0, 10, 2, 0}, {NULL, 0, 0, 0}};
+static const struct schema SCHEMAS_49[] = {{FIELDS_49_0, 10, 3, 0}, {NULL, 0, 0, 0}};
 
 /* instruct */
 static const struct field FIELDS_50_0[] = {

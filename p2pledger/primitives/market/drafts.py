@@ -14,7 +14,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import Account, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import Operation, since, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -133,6 +133,8 @@ class StampDraft(Operation):
     salt: Salt
     made_ms: TimeMs
     """When the draft was made, by the ledger's clock."""
+    by: Annotated[Account, OPTIONAL, since(10)] = b""
+    """An account that signs the draft. The salt is then the digest of its idempotency key, which the draft uses up."""
 
     @property
     def expires_ms(self) -> int:

@@ -9,16 +9,18 @@ from heapq import merge
 from itertools import groupby
 from typing import Annotated, Any, Final
 
+from p2pledger.client.api.checks.booking_warnings import encode_deals
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of
-from p2pledger.client.api.drafting.approvals import OPEN_STATUSES
+from p2pledger.client.api.drafting.approvals import OPEN_STATUSES, signatures_to_check
 from p2pledger.client.api.reading.labels import identifiers_in
 from p2pledger.client.api.reading.signer_context import referenced_records
 from p2pledger.market.features.approvals.rules import ApprovalRow
 from p2pledger.market.features.approvals.views import request_line, requests_of
-from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of
+from p2pledger.market.features.drafts.rules import DraftRow, drafts_of, with_other_routes
 from p2pledger.market.reading.budget import page_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.approvals import DecideApproval
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
@@ -83,11 +85,24 @@ def posted_drafts(look: ReadContext, who: _Who = b"", after: _After = b"", limit
     books, accounts = look.read.books, _accounts(look, who)
     everything = ((key[1:33], row) for key, row in books.rows(DraftRow, after=DraftRow.key(after)))
     sources = [everything] if accounts is None else [drafts_of(books, each, after) for each in accounts]
-    found = merge(*((draft for draft, row in rows if row.status is DraftStatus.OPEN) for rows in sources))
+    found = merge(*((x for x, row in rows if with_other_routes(books, row).operations) for rows in sources))
     lines, cursor = page_of((look.view("posted_draft", x) for x, _ in groupby(found)), lambda x: x.id, after, limit)
     steps = tuple([ApprovalStepLine(number, "pending", "", line.operations) for number, line in enumerate(lines)])
     words = _describer(look, steps)
     return DescribedDrafts(tuple(map(DescribedDraft, lines, words.texts(_names(look, words)))), cursor)
+
+
+def find_repeated_deal(decision: DecideApproval, look: ReadContext) -> str:
+    """Return the warning if a request would sign a deal that its firm may have booked since, or "".
+
+    It reads as the submitter, who must learn nothing about the requests of others.
+    """
+    for _, draft in signatures_to_check(look.view("approval", decision.approval, b"").lines):
+        for batch in encode_deals(operations_of(look.view("posted_draft", draft))):
+            for warning in look.view("booking_warnings", decision.by, batch).lines:
+                if warning.sentence:
+                    return str(warning.sentence)
+    return ""
 
 
 def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDescriber:

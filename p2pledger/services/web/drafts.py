@@ -19,6 +19,7 @@ from typing import Annotated, Any, Final
 
 from p2pledger.client.api.checks import upgrade_risks
 from p2pledger.client.api.checks.booking_warnings import encode_deals, require_new_in_file
+from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.checks.order_disclosure import restrictive_orders
 from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable
 from p2pledger.client.api.drafting.drafts import Draft, posted_drafts_signed_by, require_posted_contents
@@ -325,6 +326,8 @@ async def send(
     client = await errand.desk.client()
     with upgrade_risks.accept_risk() if accept_risk else nullcontext():
         await require_single_route(client, draft, "file")
+    if not accept_risk:
+        await confirm_drafted(client, draft.transaction.operations)
     if batches and not separate:
         errand.require_height(await client.final_height())  # The index may lack the newest booking.
         await errand.look(require_new)

@@ -11,6 +11,7 @@ from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from operator import itemgetter
 from typing import Annotated, Final
 
@@ -25,6 +26,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import verify
+from p2pledger.primitives.market.approvals import DecideApproval
 from p2pledger.primitives.market.drafts import PostDraft
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
@@ -34,6 +36,7 @@ from p2pledger.primitives.responses.views import Shortages, ShortLine
 from p2pledger.primitives.schema.forms import within
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 from p2pledger.services.web.access_log import note
+from p2pledger.services.web.approvals import find_repeated_deal
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand
@@ -43,10 +46,9 @@ MAX_TRANSACTIONS: Final = 1_000
 """The maximum number of transactions in one request."""
 _MIN_WAIT_S: Final = 0.5
 _URGENT: Final = frozenset(kind.code for kind in MARKET_OPERATIONS if kind.is_urgent)
-_CLAIM_COSTS: Final = b"".join(
-    struct.pack(">II", code in (FulfilEscrow.code, PostDraft.code), 0) for code in range(256)
-)
-"""A cost table under which a transaction's work counts its operations that may publish a hash lock's secret."""
+_RISKY_CODES: Final = (FulfilEscrow.code, PostDraft.code, DecideApproval.code)
+_RISK_COSTS: Final = b"".join(struct.pack(">II", code in _RISKY_CODES, 0) for code in range(256))
+"""A cost table under which a transaction's work counts its operations that may publish a secret, or repeat a deal."""
 _SHORT: Final = Reason.INSUFFICIENT_FREE.title
 _MANY_HINT: Final = 'Write {"transactions": ["BASE64", ...]}, each with the bytes that Transaction.sign returns'
 
@@ -120,11 +122,11 @@ async def _outcomes(
     errand: Errand, transactions: Sequence[bytes], seconds: int, *, accept_risk: bool, is_list: bool = False
 ) -> tuple[OutcomeAnswer, ...]:
     begun_s = time.monotonic()
-    given, claiming = _identified(transactions, errand.desk.genesis, is_list=is_list)
+    given, risky = _identified(transactions, errand.desk.genesis, is_list=is_list)
     _require_equal_copies(given)
     with errand.desk.room_for(given, guest=errand.guest):
         if not accept_risk:
-            await _require_safe_claims(errand, claiming, is_list=is_list)
+            await _require_no_risk(errand, risky, is_list=is_list)
         note(outcomes=[(each.id, "pending") for each in given])
         found = await errand.desk.deliver(given, seconds + _MIN_WAIT_S)
     took_s = round(time.monotonic() - begun_s, 4)
@@ -160,11 +162,19 @@ async def _write(
         errand.write(response(lines), block)
 
 
-async def _require_safe_claims(errand: Errand, transactions: Mapping[int, bytes], *, is_list: bool) -> None:
-    """Raise InvalidInput ``risk_not_accepted`` if a transaction may publish a secret without claiming its hash lock."""
+async def _require_no_risk(errand: Errand, transactions: Mapping[int, bytes], *, is_list: bool) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if a transaction may publish a secret in vain, or approve a repeat."""
     for number, data in transactions.items():
+        operations = _signed(data).transaction.operations
+        for decision in (each for each in operations if isinstance(each, DecideApproval) and each.approve):
+            warning = ""
+            with suppress(P2PLedgerError):  # The submitter need not be a reader.
+                warning = await errand.look(partial(find_repeated_deal, decision))
+            if warning:
+                hint = "Nothing was submitted. Reject the request, or for a further deal add ?accept_risk=true"
+                raise InvalidInput("the request may repeat a deal", why=warning, hint=hint, code="risk_not_accepted")
         try:
-            await confirm_claims(await errand.desk.client(), _signed(data).transaction.operations)
+            await confirm_claims(await errand.desk.client(), operations)
         except InvalidInput as error:
             error.where = f"transactions[{number}]" if is_list else ""
             if error.code == "risk_not_accepted":
@@ -210,7 +220,7 @@ def _identified(
 ) -> tuple[list[OutboxEntry], dict[int, bytes]]:
     """Check the form of signed transactions, and compute their identifiers. The node validates the rest.
 
-    Also return the transactions that may publish a secret, by their place. Only those need to be decoded.
+    Also return the transactions that may have a risk, by their place. Only those need to be decoded.
     """
     columns, faults = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))
     if faults:  # Some may be well-formed, such as those of another network. They get the node's refusal.
@@ -221,7 +231,7 @@ def _identified(
     entries = [
         OutboxEntry(ids[32 * at : 32 * at + 32], data, is_urgent=overtakes) for at, data in enumerate(transactions)
     ]
-    return entries, {at: transactions[at] for at, count in enumerate(columns.work(_CLAIM_COSTS)) if count}
+    return entries, {at: transactions[at] for at, count in enumerate(columns.work(_RISK_COSTS)) if count}
 
 
 def _signed(data: bytes, where: str = "") -> SignedTransaction:

@@ -9,6 +9,7 @@ from p2pledger.market.features.bookings.rules import UnpairedBooking
 from p2pledger.market.features.drafts.rules import DraftRow
 from p2pledger.market.features.recovery.rules import RecoveryRow
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
 from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
 from p2pledger.primitives.market.drafts import (
@@ -57,7 +58,8 @@ def draw_draft(room: Room, kind: type[Operation]) -> list[Operation]:
     if kind is StampDraft:  # Few different drafts, so that some are repeats.
         one, hour_ms = room.person(), room.now_ms - room.now_ms % (DAY_MS // 24)
         made_ms = hour_ms - room.pick((0, 0, 2, 61)) * DAY_MS
-        return [Transfer(one, room.other(one), room.pick((CASH, BOND)), 1), StampDraft(bytes(16), max(made_ms, 0))]
+        stamp = StampDraft(bytes(16), max(made_ms, 0), one if one[0] % 2 else b"")  # Some have a key.
+        return [Transfer(one, room.other(one), room.pick((CASH, BOND)), 1), stamp]
     there = list(room.books.rows(DraftRow))
     if kind is PostDraft or not there:
         one = room.person()
@@ -78,7 +80,9 @@ def draw_approval(room: Room, kind: type[Operation]) -> list[Operation]:
         by = room.person()
         steps = [[Transfer(by, room.other(by), asset, 1)] for asset in (CASH, BOND)]
         unique = (by[:16], by[16:]) if by[0] % 2 else ()
-        return requesting(by, steps, room.now_ms + room.pick((5_000, 9 * DAY_MS)), room.salt(), unique)
+        request, *added = requesting(by, steps, room.now_ms + room.pick((5_000, 9 * DAY_MS)), room.salt(), unique)
+        has_key = room.stage.rules_version >= 10 and request.salt[-1] % 3 == 0
+        return [replace(request, idempotency_key=bytes(16) * has_key), *added]
     row, number = room.pick(there), room.pick((1, 2))
     request, by = row.terms.id, room.person() if room.one_in(5) else row.terms.by
     if kind is DecideApproval:

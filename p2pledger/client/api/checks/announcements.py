@@ -6,6 +6,7 @@ prevent that under every rules version, unless the author gives a salt:
 - The salt follows from the terms, so equal announcements are one record, also in a race or as two drafts.
 - An announcement beside a *twin*, such as a dividend with the same record date, needs its risk accepted. It may be a
   special dividend, but it may also be meant as a correction. An equal payment with a nearby record date is a twin too.
+  A draft is compared again when it is sent, approved, or signed on the ledger.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
 from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
-from p2pledger.primitives.market.repeats import announcement_salt
+from p2pledger.primitives.market.repeats import MAX_ENTRIES, announcement_salt
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.amendments import with_guard
+from p2pledger.primitives.schema.amendments import with_guard, without_guard
 from p2pledger.primitives.text.dates import day_text
 
 if TYPE_CHECKING:
@@ -82,14 +83,32 @@ async def _as_new(client: Client, announcement: _Announcement) -> Operation:
             hint = "Do not send it again. Only a further one with equal terms gets a salt of its own"
             what = f"{subject} was announced before, as {made.id.hex()[:16]}"
             raise InvalidInput(what, hint=hint, code="identifier_used")
+    _confirm_twins(subject, records)
+    if isinstance(made, AnnounceAction) and await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
+        return with_guard(made, ())  # Otherwise a late copy would undo a correction.
+    return made
+
+
+async def confirm_drafted_announcements(client: Client, operations: Sequence[Operation]) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` for a draft beside a twin, which may have come after it was prepared."""
+    for each in operations:
+        if isinstance(each, _Announcement) and _has_derived_salt(each):
+            subject, records = await _fetch_records(client, each)
+            if all(record.id != each.id for record in records):  # Otherwise it is a correction, or has settled.
+                _confirm_twins(subject, records)
+
+
+def _has_derived_salt(announcement: _Announcement) -> bool:
+    terms = without_guard(announcement) if announcement.amends else announcement
+    return any(terms.salt == announcement_salt(terms, number) for number in range(MAX_ENTRIES))
+
+
+def _confirm_twins(subject: str, records: Sequence[_Record]) -> None:
     if twins := [each.id.hex()[:16] for each in records if each.is_twin and each.status not in _WITHOUT_EFFECT]:
         confirm_risk(
             f"{subject} may repeat {', '.join(twins)}, and both would take effect",
             "To correct it, withdraw or cancel it first. To add a further one, give it a salt of its own",
         )
-    if isinstance(made, AnnounceAction) and await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
-        return with_guard(made, ())  # Otherwise a late copy would undo a correction.
-    return made
 
 
 async def _fetch_records(client: Client, terms: _Announcement) -> tuple[str, list[_Record]]:

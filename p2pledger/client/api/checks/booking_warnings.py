@@ -8,11 +8,14 @@ from itertools import product
 from typing import Final
 
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.drafts import ExecuteDraft, encode_operations
+from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft, encode_operations, without_stamp
 from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, Reason, reason_message
 from p2pledger.primitives.responses.bookings import BookingWarning
+from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.primitives.text.display import escape_invisible
 
@@ -74,6 +77,26 @@ async def require_no_unattributed(client: Client, operations: Sequence[Operation
             raise _already_booked(
                 each, "Decline this draft if it is posted. A party to a further deal posts it with --separate"
             )
+
+
+def require_no_equal_posting(operations: Sequence[Operation], own: Iterable[DraftLine]) -> None:
+    """Raise InvalidInput ``already_booked`` if a draft may be one of its poster's open drafts, prepared again.
+
+    Different idempotency keys tell two drafts apart. Deals are left to the bookings, which count equal ones.
+    """
+    if encode_deals(operations):
+        return
+    identity = _identity(operations)
+    for line in own:
+        if line.operations and _identity([decode_operation(bytes.fromhex(x)) for x in line.operations]) == identity:
+            what = f"the equal draft {line.id.hex()} is still open, and both could settle"
+            raise InvalidInput(what, hint=_SEPARATE_HINT, code="already_booked")
+
+
+def _identity(operations: Sequence[Operation]) -> tuple[bytes, bytes]:
+    """Return a draft's digest without its salts and date, and its idempotency key."""
+    stamp = operations[-1]
+    return digest_of(without_stamp(operations)), stamp.salt if isinstance(stamp, StampDraft) and stamp.by else b""
 
 
 def _already_booked(warning: BookingWarning, hint: str) -> InvalidInput:

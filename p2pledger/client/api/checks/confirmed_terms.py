@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from p2pledger.primitives.chain.versions import Gate
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
+    from p2pledger.primitives.market.contracts import AgreeContract
     from p2pledger.primitives.schema.forms import Operation
 
 ANNOUNCING: Final = frozenset(
@@ -32,11 +33,34 @@ async def with_confirmed_terms(
 
         await confirm_unit_prices(client, operations)
     await require_safe_bids(client, operations)
+    await require_no_mirror(client, operations)
     if not ANNOUNCING.isdisjoint(kinds):
         from p2pledger.client.api.checks.announcements import with_checked_announcements
 
         return await with_checked_announcements(client, operations, written)
     return list(operations)
+
+
+async def confirm_drafted(client: Client, operations: Sequence[Operation]) -> None:
+    """Refuse a draft's operations if they repeat what has settled since it was prepared.
+
+    Raises InvalidInput ``identifier_used`` or ``risk_not_accepted``.
+    """
+    await require_no_mirror(client, operations)
+    if not ANNOUNCING.isdisjoint(type(each).__name__ for each in operations):
+        from p2pledger.client.api.checks.announcements import confirm_drafted_announcements
+
+        await confirm_drafted_announcements(client, operations)
+
+
+async def require_no_mirror(client: Client, operations: Sequence[Operation]) -> None:
+    """Raise InvalidInput ``identifier_used`` for a contract that its other side has agreed, unless the ledger would."""
+    contracts = [cast("AgreeContract", each) for each in operations if type(each).__name__ == "AgreeContract"]
+    if contracts and not await client.signing_clock.is_in_force(Gate.CONTRACTS_AGREED_ONCE):
+        from p2pledger.client.api.checks.repeats import require_not_agreed
+
+        for each in contracts:
+            await require_not_agreed(client, each)
 
 
 async def require_safe_bids(client: Client, operations: Sequence[Operation]) -> None:

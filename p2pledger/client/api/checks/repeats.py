@@ -14,9 +14,10 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
-from p2pledger.primitives.market.repeats import MAX_ENTRIES, entry_salt
+from p2pledger.primitives.market.repeats import MAX_ENTRIES, entry_salt, mirror_id
 from p2pledger.primitives.responses.matching import SUCCEEDED, InstructionEntries, InstructionEntry
 
 _MAX_QUERIED_LEGS: Final = 512
@@ -71,6 +72,24 @@ async def as_next_entry(client: Queries, instruction: Instruct, entry: Instructi
     if entry.status == "retired" and number + 1 < MAX_ENTRIES and await _was_cancelled(client, entry.instruction):
         number += 1
     return replace(instruction, salt=entry_salt(instruction, number))
+
+
+async def require_not_agreed(client: Queries, contract: AgreeContract) -> None:
+    """Raise InvalidInput ``identifier_used`` if the other side has agreed a contract with this ID and these terms."""
+    if not (mirror := mirror_id(contract)):
+        return
+    try:
+        await client.contract(mirror)
+    except RequestFailed as error:
+        if error.code in ("unknown_contract", "not_entitled"):
+            return
+        if error.code != "retired":
+            raise
+    what, hint = (
+        f"its other side has agreed the contract as {mirror.hex()[:16]}",
+        "Give a further one its own contractID",
+    )
+    raise InvalidInput(what, hint=hint, code="identifier_used")
 
 
 async def _was_cancelled(client: Queries, retired: bytes) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 from datetime import timedelta
 from functools import partial
@@ -17,8 +17,9 @@ from itertools import zip_longest
 from typing import Final, TypeVar
 
 from p2pledger.client.api.checks.booking_warnings import require_no_unattributed
+from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.checks.order_disclosure import confirm_disclosure
-from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
+from p2pledger.client.api.checks.upgrade_risks import confirm_risk, confirm_upgrades
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.code.program_files import names_with_descriptions
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of, total_text
@@ -40,8 +41,9 @@ from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import read_with_retry
-from p2pledger.primitives.chain.idempotency import NO_KEY
+from p2pledger.primitives.chain.idempotency import NO_KEY, key_digest
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -58,7 +60,14 @@ from p2pledger.primitives.market.approvals import (
     StepSet,
     step_digest,
 )
-from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.drafts import (
+    DRAFT_OPERATIONS,
+    ExecuteDraft,
+    PostDraft,
+    SignDraft,
+    StampDraft,
+    encode_operations,
+)
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.notation.quoting import party_label
@@ -233,7 +242,8 @@ class ApprovalQueue:
         for operations, accounts, draft in zip_longest(transactions, signers, draft_ids):
             post = PostDraft(by, os.urandom(16), encode_operations(operations), expires_ms, separate)
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
-            steps.append((draft[:16] if draft else post.salt, operations if is_own else (post, SignDraft(post.id, by))))
+            named = draft or (b"" if separate else _signed_draft(operations)) or post.salt
+            steps.append((named[:16], operations if is_own else (post, SignDraft(post.id, by))))
         first = await self._find_first(by, salt) if once else b""
         if once and not first:
             await self._read(partial(require_not_sent, self.client, by, once))
@@ -243,7 +253,16 @@ class ApprovalQueue:
             if not isinstance(operations[0], DRAFT_OPERATIONS):  # Those answer a draft that is already posted.
                 await self._read(partial(confirm_disclosure, self.client, operations, self.warn))
         unique = {draft[:16] for draft in draft_ids}
-        return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique))
+        key = await self._key_to_hold(once, transactions)
+        return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique, key))
+
+    async def _key_to_hold(self, once: str, transactions: Sequence[Sequence[Operation]]) -> bytes:
+        """Return the digest of a request's key, unless the rules lack held keys, or one of its drafts needs the key."""
+        stamped = {each[-1].salt for each in transactions if isinstance(each[-1], StampDraft)}
+        if not once or key_digest(once) in stamped:
+            return b""
+        is_in_force = await self._read(partial(self.client.signing_clock.is_in_force, Gate.HELD_KEYS))
+        return key_digest(once) if is_in_force else b""
 
     async def find_repeated(self, who: str, once: str, content: bytes) -> ApprovalRequest | None:
         """Return an account's complete request with this key and content, without building its steps again."""
@@ -272,17 +291,19 @@ class ApprovalQueue:
         expires_ms: int,
         note: str,
         unique: Container[bytes] = (),
+        key: bytes = b"",
     ) -> bytes:
         """Post a request whose steps each have a salt and operations, and return its identifier.
 
-        The ledger refuses a step whose salt is in ``unique``, if another request has it pending or executed.
+        The ledger refuses a step whose salt is in ``unique``, if another request has it pending or executed. The
+        request holds the idempotency key with the digest ``key``.
         """
         encoded = [(step_salt, encode_operations(operations)) for step_salt, operations in steps]
         sizes, digests = [sum(map(len, operations)) for _, operations in encoded], _chain(encoded)
         if len(steps) > MAX_STEPS or max(sizes) > MAX_STEP_BYTES or any(len(x) > MAX_STEP_OPERATIONS for _, x in steps):
             why = f"it can have {MAX_STEPS:,} steps of {MAX_STEP_OPERATIONS} operations and {MAX_STEP_BYTES:,} bytes"
             raise InvalidInput("the request is too large", why=why, code="too_large")
-        request = RequestApproval(by, salt, digests[0], len(steps), expires_ms, note)
+        request = RequestApproval(by, salt, digests[0], len(steps), expires_ms, note, key)
         pages: list[list[Operation]] = [[request]]
         room, max_count = MAX_STEP_BYTES, min(_POSTED_AT_ONCE, self.client.genesis.parameters.max_operations)
         for step, size, rest in zip(encoded, sizes, digests[1:], strict=True):
@@ -314,6 +335,7 @@ class ApprovalQueue:
                 what = f"step {number} answers a draft or trade that has ended, has changed or cannot be read"
                 raise InvalidInput(what, hint="Reject that step first", code="unseen_draft")
             await self._read(partial(self.confirm, self.client, describer.pending_operations()))
+            await self._confirm_new(line.by, pending, describer)
             decision = DecideApproval(line.id, line.by, True, _bitmap(step.number for step in pending))
             outcome = await self._send([decision], line.by)
             line = (await self.fetch_steps(line.id)).request
@@ -321,6 +343,18 @@ class ApprovalQueue:
                 outcome.check()
         refusals = await self._execute(line, pending) if line.status == "approved" else {}
         return replace(await self.get(line.id), refusals=refusals)
+
+    async def _confirm_new(self, by: bytes, steps: Sequence[ApprovalStepLine], describer: StepDescriber) -> None:
+        """Look again for the repeats that were excluded at the request, since business has gone on meanwhile."""
+        await self._read(partial(confirm_drafted, self.client, describer.pending_operations()))
+        drafts = PostedDrafts(self.client, (), self.names, self._timeout_s)
+        for number, draft in signatures_to_check(steps):
+            try:
+                await drafts.require_new(await drafts.get(draft), by)
+            except InvalidInput as error:
+                if error.code != "already_booked":
+                    raise
+                confirm_risk(f"step {number} may repeat a deal: {error.why}", "Reject that step")
 
     async def _execute(self, line: ApprovalLine, steps: Sequence[ApprovalStepLine]) -> dict[int, Outcome]:
         """Execute steps, and repeat the refused ones while others succeed: one may deliver what another needs."""
@@ -373,6 +407,20 @@ class ApprovalQueue:
 
     async def _read(self, fetch: Callable[[], Awaitable[_T]]) -> _T:
         return await read_with_retry([self.client], fetch, self._timeout_s)
+
+
+def _signed_draft(operations: Sequence[Operation]) -> bytes:
+    return operations[0].draft if isinstance(operations[0], SignDraft | ExecuteDraft) else b""
+
+
+def signatures_to_check(steps: Iterable[ApprovalStepLine]) -> Iterator[tuple[int, bytes]]:
+    """Yield the number and the posted draft of each pending signature that was not declared a separate deal.
+
+    The salt of such a step is the start of the draft's identifier. An import compares its deals itself.
+    """
+    for step in steps:
+        if step.status == "pending" and (draft := _signed_draft(operations_of(step))).hex().startswith(step.salt):
+            yield step.number, draft
 
 
 def _salt_of(once: str, content: bytes) -> bytes:
@@ -444,7 +492,6 @@ class ApprovalCalls(LedgerBase):
                 by = by or (named if isinstance(named, str) else "")
             content.update(request_digest([step]))
         queue, once = await self._approval_queue(timeout_s), idempotency_key(steps, once)
-        self._has_keyed_requests |= bool(once)
         digest = b"" if all(isinstance(step, Draft) for step in steps) else content.digest()
         draft_ids = [step.id if isinstance(step, Draft) else b"" for step in steps]
         if failure is None:

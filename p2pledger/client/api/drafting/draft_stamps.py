@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.clocks import read_node_clock
 from p2pledger.client.api.sending.key_routes import find_requests
+from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.chain.idempotency import key_digest
+from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
@@ -22,7 +24,7 @@ from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, STAMP_LIFETIME_
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.dates import DAY_MS, time_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -45,14 +47,34 @@ def _needs_stamp(operations: Sequence[Operation]) -> bool:
     return not all(each.is_urgent or isinstance(each, FulfilEscrow | Open | RegisterParty) for each in operations)
 
 
-async def with_stamp(client: Client, operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Return a draft's operations with a new stamp, if they need one and the rules have stamps."""
+async def with_stamp(
+    client: Client, operations: Sequence[Operation], once: str = "", payer: bytes = b""
+) -> Sequence[Operation]:
+    """Return a draft's operations with a new stamp, if they need one and the rules have stamps.
+
+    ``once`` is an idempotency key of ``payer``. Raises InvalidInput if no stamp can carry it.
+    """
     if not _needs_stamp(operations) or isinstance(operations[-1], StampDraft):
+        if once:
+            raise InvalidInput("this draft takes no idempotency key", why="its operations count once", code="usage")
         return operations
     clock = await read_node_clock(client)
     if clock is None or not StampDraft.exists_in(clock.rules_version):
+        if once:
+            why, hint = "two drafts with one key would both settle", "See 'p2pledger docs upgrading'"
+            raise InvalidInput("a draft's key needs rules version 10", why=why, hint=hint, code="not_in_force")
         return operations
-    return *operations, StampDraft(os.urandom(16), clock.time_ms)
+    if not once:
+        once, payer = _default_key(operations, clock.time_ms)
+    return *operations, StampDraft(key_digest(once) if once else os.urandom(16), clock.time_ms, payer)
+
+
+def _default_key(operations: Sequence[Operation], now_ms: int) -> tuple[str, bytes]:
+    """Return the key and the payer of a payment with a reference. A standing reference recurs, so the day counts."""
+    for each in operations:
+        if isinstance(each, Transfer) and each.reference:
+            return f"{digest_of(operations).hex()} {now_ms // DAY_MS}", each.source
+    return "", b""
 
 
 async def require_usable(client: Client, draft: Draft, route: Route) -> None:

@@ -280,6 +280,9 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
     for number, operation in enumerate(operations, start=1):
         if isinstance(operation, StampDraft):
             rows.append(("drafted", time_text(operation.made_ms)))
+            if operation.by:
+                owner = escape_invisible(names.display_name(operation.by))
+                rows.append(("once", f"uses up the idempotency key {operation.salt.hex()} of {owner}"))
             continue
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
         rows += [(f"   {field}", said) for field, said in field_rows(_display_fields(operation, names))]

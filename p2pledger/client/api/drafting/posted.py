@@ -13,7 +13,12 @@ from datetime import timedelta
 from functools import partial
 from typing import TypeVar
 
-from p2pledger.client.api.checks.booking_warnings import require_no_rival, require_no_unattributed
+from p2pledger.client.api.checks.booking_warnings import (
+    require_no_equal_posting,
+    require_no_rival,
+    require_no_unattributed,
+)
+from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.checks.hash_locks import confirm_claims
 from p2pledger.client.api.checks.order_disclosure import confirm_disclosure
 from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
@@ -179,6 +184,7 @@ class PostedDrafts:
                 return (await self._read_with_retry(partial(self._with_names, [self._verify_draft(line, line.id)])))[0]
         await self._read_with_retry(partial(require_usable, self.client, draft, "posting"))
         if not separate:
+            require_no_equal_posting(body.operations, [line for line in lines if line.by == by])
             await self._read_with_retry(partial(require_no_unattributed, self.client, body.operations, by))
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
         asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
@@ -202,7 +208,7 @@ class PostedDrafts:
             return (SignDraft(draft.id, by),)
         return ExecuteDraft(draft.id, by), *draft.operations
 
-    async def _require_new(self, draft: PostedDraft, by: bytes) -> None:
+    async def require_new(self, draft: PostedDraft, by: bytes) -> None:
         """Refuse a deal that the signer may have booked. The poster's own similar bookings are other deals."""
         require = require_no_unattributed if by == draft.line.by else require_no_rival
         await self._read_with_retry(partial(require, self.client, draft.operations, by))
@@ -211,7 +217,8 @@ class PostedDrafts:
         """Sign for an account, and execute the draft if no other signature is missing."""
         while operations := self._signing_operations(draft := await self.get(identifier), by):
             if not separate:
-                await self._require_new(draft, by)
+                await self.require_new(draft, by)
+            await self._read_with_retry(partial(confirm_drafted, self.client, draft.operations))
             outcome = await self._send(operations, by)
             if outcome.code == Reason.LAST_SIGNATURE:  # Another signed at the same time.
                 continue
@@ -227,7 +234,7 @@ class PostedDrafts:
         if not operations:
             raise InvalidInput("this account has signed the draft already", code="usage")
         if not separate:
-            await self._require_new(draft, by)
+            await self.require_new(draft, by)
         window = self.client.genesis.parameters.replay_window
         transaction = await self.client.draft(operations, by, valid_heights=window)
         asked = {by: Policy.decode((await self.client.party(by)).policy)}

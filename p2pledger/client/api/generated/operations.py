@@ -2054,6 +2054,7 @@ class Operations(Generic[_T]):
         self, /, *,
         salt: str | bytes | None = None,
         made_ms: _Number,
+        by: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Ends a draft's operations, so that they settle once, and not after a reorganisation of their assets."""

@@ -18,9 +18,10 @@ from typing import Annotated, Any, ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.parties import holder_of, require_party
+from p2pledger.market.conditions.parties import holder_of, require_party, signer_of
 from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
-from p2pledger.market.features.drafts.stamps import SettledDraft, StampDraftRule, require_unsettled
+from p2pledger.market.features.drafts.stamps import SettledDraft, StampDraftRule, find_settled, require_unsettled
+from p2pledger.market.features.idempotency.rules import HeldKey, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.chain.transactions import decode_operation
@@ -138,6 +139,30 @@ def signed_by(books: Books, row: DraftRow) -> tuple[bytes, ...]:
     return tuple([one for one, version in pairs if version == require_account(books, one).policy.version])
 
 
+def with_other_routes(books: Books, row: DraftRow) -> DraftRow:
+    """Return an open draft as ended if it has settled by another route, or another draft has used its key.
+
+    Its row stays open until its deadline, since a settlement does not know the postings of its draft.
+    """
+    if row.status is not DraftStatus.OPEN or row.codes[-1] != StampDraft.code:
+        return row
+    operations = [*map(decode_operation, row.operations)]
+    if settled := find_settled(books, operations):
+        reason = f"by another route, as transaction {settled.transaction.hex()}"
+        return replace(row, status=DraftStatus.EXECUTED, operations=(), reason=reason)
+    if stamp := _stamp_with_key_of(books, operations, (row.by, *signed_by(books, row))):
+        if (held := books.row(HeldKey, HeldKey.key_of(books, stamp.by, stamp.salt))) and not held.is_request:
+            reason = f"its idempotency key was used by {held.text}"
+            return replace(row, status=DraftStatus.EXPIRED, operations=(), reason=reason)
+    return row
+
+
+def _stamp_with_key_of(books: Books, operations: Sequence[Operation], accounts: Sequence[bytes]) -> StampDraft | None:
+    """Return a draft's stamp if it has a key of these accounts. A stranger must not learn whether a key is used."""
+    stamp = operations[-1]
+    return stamp if isinstance(stamp, StampDraft) and stamp.by and signer_of(books, stamp.by) in accounts else None
+
+
 def signed_before(books: Books, operations: Sequence[Operation], index: int, draft: bytes) -> tuple[bytes, ...]:
     """Return the accounts that have already signed a draft, and so need not sign the transaction that executes it.
 
@@ -160,7 +185,8 @@ class PostDraftRule:
                 from rules version 8 on, no deal that the other firm has booked, unless it is declared separate
     changes     a new draft without signatures; its expiry is scheduled
     refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed,
-                already_booked, already_done, and any refusal that arises in determining the operations' signers
+                already_booked, already_done, key_reused, and any refusal that arises in determining the operations'
+                signers
     """
 
     def __init__(self, must_sign: _MustSign, observer: DraftObserver) -> None:
@@ -182,6 +208,8 @@ class PostDraftRule:
         if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
             raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")
         require_unsettled(books, operations)
+        if stamp := _stamp_with_key_of(books, operations, (by,)):
+            require_free_key(books, block, by, stamp.salt, stamp.made_ms)
         asked = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
         if not 1 <= len(asked) <= _MOST_ASKED:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
@@ -305,12 +333,15 @@ class DeclineDraftRule:
 
 def expire_draft(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: expires a draft after its deadline, and later deletes it or the record of a stamp."""
-    if books.row(SettledDraft, SettledDraft.key(reference)):
+    if settled := books.row(SettledDraft, SettledDraft.key(reference)):
         books.put(SettledDraft, SettledDraft.key(reference), None)
+        if settled.held_key:
+            books.put(HeldKey, settled.held_key, None)
         return 1
     row = _require(books, reference)
     if row.status is DraftStatus.OPEN:
-        _end(books, block, reference, replace(row, status=DraftStatus.EXPIRED))
+        row = with_other_routes(books, row)
+        _end(books, block, reference, replace(row, status=DraftStatus.EXPIRED) if row.operations else row)
         return 1
     books.put(DraftRow, DraftRow.key(reference), None)
     for account in row.concerned:

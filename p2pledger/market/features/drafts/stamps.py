@@ -4,6 +4,9 @@ A draft can travel as a signed file, as a posting and as a step of an approval r
 transactions, but all end with the draft's operations, and the last of those is its stamp. The ledger therefore knows a
 draft by the hash of its operations. Nobody can use up that hash without the signatures that the operations need.
 
+Two drafts that were prepared separately have different stamps. If they have the same idempotency key, the first to
+settle holds it until the other has expired (``idempotency/rules.py``).
+
 The stamp comes last so that it sees every asset that the operations have read. A rule must read an asset before it
 relies on a quantity of it (``conditions/reorganisations.py``), so these are all whose reorganisation could matter.
 """
@@ -16,7 +19,9 @@ from typing import ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.reorganisations import Reorganised, chained_history
+from p2pledger.market.features.idempotency.rules import HeldKey, lifetime_ms, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.codec import encode
@@ -32,31 +37,36 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 @dataclass(frozen=True, slots=True)
 class SettledDraft(PartRow):
-    """A stamped draft that has settled, keyed by the hash of its operations. It is kept until the stamp expires."""
+    """A stamped draft that has settled, keyed by the hash of its operations. It is kept until the stamp expires, and
+    with an idempotency key until each draft has expired that was made within the key's lifetime.
+    """
 
     table: ClassVar[Table] = Table.DRAFTS
     kind: ClassVar[int] = 12
 
     transaction: bytes
+    held_key: bytes
+    """The key of its ``HeldKey`` row, if it has one."""
 
 
 class StampDraftRule:
     """Records that a draft has settled.
 
     who may     anybody
-    signed by   nobody but the signers of the draft's other operations
+    signed by   by, if it is given
     needs       the last place in a transaction with other operations; a draft that has not settled by any route; a
                 date at most 60 days ago and one day ahead; no mandatory reorganisation since then of an asset that the
-                operations use
-    changes     the draft has settled; the record's deletion is scheduled
-    refuses     (already_done), bad_draft, draft_ended
+                operations use; with by, an unused idempotency key
+    changes     the draft has settled, and holds the key; the record's deletion is scheduled
+    refuses     (already_done), bad_draft, draft_ended, key_reused
     """
 
     def must_sign(self, books: Books, operation: StampDraft) -> Iterator[bytes]:
         # A repeat is refused here, before its operations can fail for want of the units that the first has moved.
         if books.signed:
             require_unsettled(books, books.signed.transaction.operations)
-        yield from ()
+        if operation.by:
+            yield signer_of(books, operation.by)
 
     def execute(self, books: Books, operation: StampDraft, block: BlockContext) -> None:
         if operation.made_ms > block.time_ms + DAY_MS:
@@ -67,21 +77,31 @@ class StampDraftRule:
             _, reorganised_ms = find_last_reorganisation(books, asset)
             if operation.made_ms < reorganised_ms:
                 raise Refused(Reason.DRAFT_ENDED, f"void after a reorganisation of {asset_text(asset)}")
+        if operation.by:
+            require_free_key(books, block, operation.by, operation.salt, operation.made_ms)
         if books.signed is None:  # A view that tries operations has no transaction.
             return
         *others, last = operations = books.signed.transaction.operations
         if not others or last != operation or any(isinstance(each, StampDraft) for each in others):
             raise Refused(Reason.BAD_DRAFT, "one stamp follows the draft's other operations")
-        identity = _identity(operations)
-        books.put(SettledDraft, SettledDraft.key(identity), SettledDraft(books.signed.id))
-        schedule(books, operation.expires_ms + 1, DueKind.DRAFT_EXPIRY, identity)
+        identity, held_key, until_ms = _identity(operations), b"", operation.expires_ms
+        if operation.by:
+            held_key = HeldKey.key_of(books, operation.by, operation.salt)
+            books.put(HeldKey, held_key, HeldKey(books.signed.id, is_request=False))
+            until_ms = block.time_ms + lifetime_ms(books, block) + STAMP_LIFETIME_DAYS * DAY_MS
+        books.put(SettledDraft, SettledDraft.key(identity), SettledDraft(books.signed.id, held_key))
+        schedule(books, until_ms + 1, DueKind.DRAFT_EXPIRY, identity)
+
+
+def find_settled(books: Books, operations: Sequence[Operation]) -> SettledDraft | None:
+    is_stamped = bool(operations) and isinstance(operations[-1], StampDraft)
+    return books.row(SettledDraft, SettledDraft.key(_identity(operations))) if is_stamped else None
 
 
 def require_unsettled(books: Books, operations: Sequence[Operation]) -> None:
     """Refuse with ``already_done``, naming the transaction, if these are the operations of a settled draft."""
-    if operations and isinstance(operations[-1], StampDraft):
-        if row := books.row(SettledDraft, SettledDraft.key(_identity(operations))):
-            raise Refused(Reason.ALREADY_DONE, row.transaction.hex())
+    if row := find_settled(books, operations):
+        raise Refused(Reason.ALREADY_DONE, row.transaction.hex())
 
 
 def _identity(operations: Sequence[Operation]) -> bytes:

@@ -8,11 +8,9 @@ from operator import itemgetter
 from typing import Final
 
 from p2pledger.market.conditions.rulebook import name_of
-from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of, signed_by
-from p2pledger.market.features.drafts.stamps import require_unsettled
+from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of, signed_by, with_other_routes
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.terms import terms_text, units_text
-from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue, Open, decode_operation
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.drafts import StampDraft, without_stamp
@@ -61,19 +59,8 @@ def draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for account in sorted(accounts):
         for identifier, row in drafts_of(read.books, account):
             if row.status is DraftStatus.OPEN and account in row.asked and account not in signed_by(read.books, row):
-                if not _has_settled_elsewhere(read, row):
+                if with_other_routes(read.books, row).status is DraftStatus.OPEN:
                     yield TaskLine("sign_draft", identifier, account, row.expires_ms, _signing_text(read, row))
-
-
-def _has_settled_elsewhere(read: Reading, row: DraftRow) -> bool:
-    """Return whether an open draft has settled as a file or in a request, so that nobody can execute it."""
-    if row.codes[-1] != StampDraft.code:
-        return False
-    try:
-        require_unsettled(read.books, [*map(decode_operation, row.operations)])
-    except Refused:
-        return True
-    return False
 
 
 def failed_draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -120,6 +107,7 @@ def _about(row: DraftRow) -> tuple[str, ...]:
 
 
 def _line(read: Reading, identifier: bytes, row: DraftRow) -> DraftLine:
+    row = with_other_routes(read.books, row)
     signed = row.asked if row.status is DraftStatus.EXECUTED else signed_by(read.books, row)
     return DraftLine(
         identifier,

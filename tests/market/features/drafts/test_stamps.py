@@ -9,10 +9,12 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft, SignDraft
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
+from p2pledger.primitives.responses.keys import DraftLine
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.corporate_actions.reorganising import announce, carry_out, outturn, terms_of
 from tests.market.features.drafts.drafts import posting, stamped
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
+from tests.market.reading.queries import seen
 from tests.market.small_market import key
 
 ALICE, BOB = account("alice"), account("bob")
@@ -90,3 +92,14 @@ def test_a_reverse_split_voids_only_the_earlier_drafts_of_its_asset():
     world.refuse("draft_ended", [ExecuteDraft(post.id, BOB), *shares], "bob")
     world.do(bonds, "alice", "bob")
     world.do(sale(SHARE), "alice", "bob")
+
+
+def test_a_posting_ends_when_its_draft_settles_by_another_route():
+    world = founded()
+    draft = stamped(world, Transfer(ALICE, BOB, CASH, 1))
+    world.do(post := posting(world, *draft, by="bob"), "bob")
+    world.do(draft, "alice")
+    for _ in "before its deadline", "after it":
+        line = seen(world, DraftLine, "posted_draft", post.id)
+        assert (line.status, line.missing, line.reason[:16]) == ("executed", (), "by another route")
+        world.pass_days(1)

@@ -4,12 +4,17 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.idempotency.rules import HeldKey
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
+from p2pledger.primitives.market.drafts import StampDraft
+from p2pledger.primitives.responses.keys import DraftLine
 from tests.market.features.approvals.requests import requesting
+from tests.market.features.drafts.drafts import posting
 from tests.market.market_world import CASH, DAY_MS, account, founded
+from tests.market.reading.queries import seen
 from tests.market.small_market import key
 
 ALICE, BOB, KEY = account("alice"), account("bob"), key_digest("INV-1")
@@ -78,3 +83,40 @@ def test_a_request_may_have_the_expired_key_of_a_direct_call():
 def test_a_key_of_another_length_is_refused():
     world = founded()
     world.refuse("bad_approval", replace(request(world)[0], idempotency_key=b"short"), "alice")
+
+
+def draft(world, age_ms=0):
+    return [PAYMENT, StampDraft(KEY, world.now_ms - age_ms, ALICE)]
+
+
+ROUTES = direct, lambda world: world.signed(request(world), "alice"), lambda world: world.signed(draft(world), "alice")
+
+
+@pytest.mark.parametrize("route", ROUTES, ids=["direct", "request", "draft"])
+@pytest.mark.parametrize("step", [1, -1])
+def test_of_a_draft_and_any_other_route_only_the_first_counts(route, step):
+    world = founded()
+    both = world.signed(draft(world, age_ms=5), "alice"), route(world)
+    assert titles(world, *both[::step]) == ["ok", "key_reused"]
+
+
+def test_a_draft_holds_its_key_until_its_twins_have_expired():
+    world = founded()
+    world.do(draft(world, age_ms=59 * DAY_MS), "alice")
+    world.pass_days(4)
+    twin = draft(world)
+    world.pass_days(59)
+    world.refuse("key_reused", twin, "alice")
+    world.pass_days(3)
+    assert ([*world.books.rows(HeldKey)], world.version.scan(Table.DRAFTS)) == ([], [])
+
+
+def test_nobody_uses_up_or_probes_the_key_of_another():
+    world = founded()
+    foreign = [Transfer(BOB, ALICE, CASH, 1), draft(world)[-1]]
+    world.refuse("unauthorised", foreign, "bob")
+    world.do(own := posting(world, *draft(world, age_ms=5)), "alice")
+    world.do(draft(world), "alice")
+    world.refuse("key_reused", posting(world, *foreign), "alice")
+    world.do(probe := posting(world, *foreign, by="bob"), "bob")
+    assert [seen(world, DraftLine, "posted_draft", each.id).status for each in (own, probe)] == ["expired", "open"]
