@@ -96,9 +96,10 @@ def agree(
     import os
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.checks.confirmed_terms import require_no_mirror
+    from p2pledger.client.api.checks.repeats import require_not_agreed
+    from p2pledger.primitives.chain.versions import Gate
     from p2pledger.primitives.market.contracts import AgreeContract
-    from p2pledger.primitives.market.repeats import mirror_id, with_derived_salt
+    from p2pledger.primitives.market.repeats import with_derived_salt
 
     remote, terms = RemoteNetwork(sending.directory), read_terms(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
@@ -110,8 +111,8 @@ def agree(
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     operation = cast("AgreeContract", with_derived_salt(operation))
     identifier = operation.id.hex()
-    if mirror_id(operation):
-        read_view(sending.directory, sending.node, lambda client, _: require_no_mirror(client, [operation]), reader)
+    if not Gate.CONTRACTS_AGREED_ONCE.applies(remote.consortium.genesis.rules):
+        read_view(sending.directory, sending.node, lambda client, _: require_not_agreed(client, operation), reader)
     if write_text or document:
         sign = partial(with_text, operation=operation, path=write_text, document=document)
         operation, _ = read_view(sending.directory, sending.node, lambda client, _: sign(client), reader)
