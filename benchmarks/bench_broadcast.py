@@ -6,8 +6,8 @@
 It uses the simulator of ``bench sim predict`` with free processors, so only the links and the protocol limit the rate,
 and a seed always gives the same figures. A row is a kind and the trades offered a second:
 
-    whole        wire version 2, as in release 0.3.0
-    pieces       wire version 3
+    whole        the maker sends each batch to every validator
+    pieces       it sends pieces, which the others forward
     withholding  the most validators that consensus tolerates vote, but forward no pieces
     corrupting   they forward damaged pieces, and call again a second after they are disconnected
     silent       they keep their sessions and send nothing, so their views time out too
@@ -24,7 +24,6 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from p2pledger.cli.output import say, table
-from p2pledger.engine.network.dispersal import DISPERSING_WIRE_VERSION
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
@@ -75,9 +74,10 @@ class Result:
 def measure(kind: str, rate: int, *, validators: int, mbit: int, seconds: float, seed: int = 1) -> Result:
     links = Topology.parse(f"[network]\nlatency_ms = 15.0\nbandwidth_mbit = {mbit}\n")
     setup = Setup(validators, links, {"block_interval_ms": 20}, seed)
-    if kind == "whole":
-        setup = replace(setup, wire_version=DISPERSING_WIRE_VERSION - 1)
     trial = Trial(setup, Costs(), Silent(), meter_ns=lambda: 0)
+    if kind == "whole":
+        for each in trial.network.validators:
+            each.peer._dispersal.is_enabled = False
     for faulty in trial.network.validators[validators - max_faulty_weight(validators) :]:
         faulty.tamper = KINDS[kind]
     correct = [(each, each.usage.sent_bytes) for each in trial.network.validators if each.tamper is None]

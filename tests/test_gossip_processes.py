@@ -10,9 +10,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from p2pledger import Keypair, gossip
+from p2pledger import CannotConnect, gossip
 from tests.polling import wait_until
-from tests.released.history import environment_of, program_of
+from tests.released.history import RELEASED, environment_of, program_of
 from tests.sizes import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("new_interpreters")]
@@ -33,21 +33,16 @@ with gossip.start(peers=sys.argv[1:], discover=True, admit=lambda key: key.hex()
         if "publish" in command:
             node.publish("t", command["publish"].encode())
         state = {"address": node.address, "key": node.key.hex(), "peers": len(node.peers), "received": received}
-        state |= {"faults": node.counters.peer_faults, "is_new": hasattr(node, "flush")}
+        state |= {"faults": node.counters.peer_faults}
         print(json.dumps(state), flush=True)
 """
-RELEASED_RELAY = """
-import trio
+CALLER = """
+import logging, sys
 from p2pledger import gossip
 
-async def main():
-    async with gossip.listen() as node:
-        questions = node.subscribe("question")
-        print(node.address, hasattr(gossip, "start"), flush=True)
-        async for message in questions:
-            await node.publish("answer", b"%d %d" % (len(message.data), node.counters.peer_faults))
-
-trio.run(main)
+logging.basicConfig(level="INFO")
+with gossip.start() as node:
+    node.join(sys.argv[1], timeout_s=2)
 """
 
 
@@ -107,33 +102,20 @@ def test_survivors_of_kills_a_suspension_and_a_split_get_each_message_once(spawn
     wait_until(lambda: all(map(has_everything, [suspended, *survivors])), timeout_s=50, interval_s=0.1)
 
 
-def test_a_node_of_0_4_0_relays_for_new_ones(spawn, caplog):
-    relay = spawn(RELEASED_RELAY, env=os.environ | environment_of(program_of("c7905d87")))
-    address, is_new = relay.stdout.readline().split()
-    assert is_new == "False"
-    keypair = Keypair.generate()
-    with (
-        gossip.start(peers=[address], discover=True) as first,
-        gossip.start(keypair=keypair) as second,
-        gossip.start() as third,
-    ):
-        first.wait_for_peers(timeout_s=30)
-        second.join(address)
-        third.join(second.address)
-        questions, answers = first.subscribe("question"), third.subscribe("answer")
-        for size in 10, 200_000:
-            third.publish("question", bytes(size))
-            assert len(questions.receive(timeout_s=30).data) == size
-            assert answers.receive(timeout_s=30).data == b"%d 0" % size
-        first.publish("other", b"")
-        first.flush(timeout_s=30)
-        with gossip.start(keypair=keypair, peers=[address]):
-            wait_until(
-                lambda: caplog.text, lambda text: "another session with this key" in text, timeout_s=50, interval_s=0.1
-            )
+def test_a_node_of_0_6_0_is_refused_at_both_ends(spawn):
+    environment = os.environ | environment_of(program_of("451179b2"))
+    with gossip.start() as node:
+        with pytest.raises(CannotConnect, match=r"before 0\.7\.0, and must be upgraded") as caught:
+            node.join(request(spawn(MEMBER, env=environment))["address"])
+        assert caught.value.code == "release_too_old"
+        caller = spawn(CALLER, node.address, env=environment, stderr=subprocess.STDOUT)
+        output = caller.communicate(timeout=60)[0]
+        assert "a node runs p2pledger 0.6.0, and the other end needs 0.7.0 or later" in output
+        assert "cannot join" in output
+        assert not node.peers
 
 
-def test_a_node_of_0_5_0_publishes_receives_relays_and_says_goodbye(spawn):
+def test_a_node_of_0_7_0_publishes_receives_relays_and_says_goodbye(spawn):
     def receive(subscription, count):
         return [subscription.receive(timeout_s=30).data.decode() for _ in range(count)]
 
@@ -142,9 +124,8 @@ def test_a_node_of_0_5_0_publishes_receives_relays_and_says_goodbye(spawn):
         gossip.start() as leaf,
     ):
         at_seed, at_leaf = seed.subscribe("t"), leaf.subscribe("t")
-        old = spawn(MEMBER, seed.address, env=os.environ | environment_of(program_of("ee852d0a")))
+        old = spawn(MEMBER, seed.address, env=os.environ | environment_of(program_of(RELEASED[-1])))
         state = request(old)
-        assert not state["is_new"]
         seed.wait_for_peers(timeout_s=30)
         for text in "a", "bad":
             request(old, publish=text)

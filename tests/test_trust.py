@@ -558,7 +558,7 @@ def test_a_directory_keeps_its_highest_pin_and_reports_damage(tmp_path):
 @pytest.mark.parametrize("query", ["current", READ_INDEX_QUERY])
 @pytest.mark.parametrize(("above", "stale"), [(0, ""), (1, "behind")])
 def test_no_quorum_makes_a_node_current_below_its_pin(query, above, stale):
-    network = SmallNetwork(wire_versions=dict.fromkeys(range(4), 2))
+    network = SmallNetwork(routing=None)
     network.found()
     final = network.peers[0].node.final_block.header
     pinned = replace(final, height=final.height + above)

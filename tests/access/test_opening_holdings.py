@@ -13,7 +13,7 @@ from p2pledger.services.importing import import_market_sync
 from p2pledger.services.importing.holdings import Holdings
 from tests.access.investors import CASH, NODE, SHARE, Network, investor_network, office_of
 from tests.cli.conftest import p2pledger as p2pledger
-from tests.released.history import environment_of, program_of
+from tests.released.history import admit_retired_clients, environment_of, program_of
 
 pytestmark = pytest.mark.slow
 
@@ -74,7 +74,8 @@ def test_an_import_that_loses_a_race_compares_the_quantity(tmp_path, p2pledger, 
             assert load(issuer, party, quantity) == expected
 
 
-def test_clients_of_both_releases_recognise_each_others_holdings(tmp_path, p2pledger):
+def test_holdings_that_0_5_0_imported_are_recognised(tmp_path, p2pledger, monkeypatch):
+    admit_retired_clients(monkeypatch)
     environment = os.environ | environment_of(program_of("ee852d0a"))
 
     def load_old(party, quantity):
@@ -100,8 +101,6 @@ def test_clients_of_both_releases_recognise_each_others_holdings(tmp_path, p2ple
             ledger.transfer("broker-1", "broker-2", CASH, 1).check()
         assert (load_old("broker-2", 700), load(issuer, "broker-3", 700)) == ("ok", "new")
         assert load(stranger, "broker-2", 700, dry_run=True) == "new"
-        assert load_old("broker-3", 700) == "ok"
-        assert "different quantity" in load_old("broker-3", 701)
         for party in "broker-1", "broker-2", "broker-3":
             assert [load(issuer, party, quantity) for quantity in (700, 701)] == ["present", "changed"]
             assert cluster.ledger(party).holdings(party)[SHARE] == 700

@@ -1,10 +1,11 @@
 """The commands and the library ask before they support rules that too few validators can run."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger import Draft, InvalidInput, accept_risk, sync
 from p2pledger.engine.network.peer_reports import PeerReports
-from p2pledger.primitives.chain.messages import Answer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.changes import ActivateRules
 from tests.cli.commands import Command
@@ -13,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 
 def run_older(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
-    """Let these nodes refuse the query, as release 0.3.0 does."""
+    """Let these nodes report that they cannot run the newest rules."""
 
     class Reports(PeerReports):
         def __init__(self, host) -> None:
@@ -21,7 +22,8 @@ def run_older(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
             self.is_older = host.name in names
 
         def answer(self, query):
-            return Answer(query.request, "unknown_query", ("",)) if self.is_older else super().answer(query)
+            answer = super().answer(query)
+            return replace(answer, result=("0.7.0", 9, answer.result[2])) if self.is_older else answer
 
     monkeypatch.setattr("p2pledger.engine.network.peer.PeerReports", Reports)
 
@@ -30,14 +32,14 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
     p2pledger: Command, tmp_path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run_older(monkeypatch, "VENUE-B")
-    (file := tmp_path / "rules.toml").write_text('title = "t"\nchange = [{ do = "activate_rules", version = 6 }]')
-    with sync.Cluster(4, seed=7, directory=tmp_path / "net", rules=5, opening=False, processes=False) as cluster:
+    (file := tmp_path / "rules.toml").write_text('title = "t"\nchange = [{ do = "activate_rules", version = 10 }]')
+    with sync.Cluster(4, seed=7, directory=tmp_path / "net", rules=9, opening=False, processes=False) as cluster:
 
         def run(*words: object):
             return p2pledger(*words, "-d", cluster.directory)
 
         made = run("network", "proposal", "make", file, "--by", "CCDC")
-        assert (made.code, "VENUE-B runs release 0.3.0 with rules up to 5" in made.talk) == (0, True)
+        assert (made.code, "VENUE-B runs release 0.7.0 with rules up to 9" in made.talk) == (0, True)
         assert f"rules up to {NEWEST_RULES}): CCDC, CSDC, VENUE-A" in run("node", "doctor").data
 
         cluster.stop("VENUE-A")
@@ -60,7 +62,7 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
 
         ledger = cluster.ledger()
         market = ledger.market
-        options = [{"name": "yes", "changes": [ActivateRules(6).encode().hex()]}]
+        options = [{"name": "yes", "changes": [ActivateRules(10).encode().hex()]}]
         for call in (
             lambda: market.cast_vote(by="CSDC", proposal=1, ranking=[1]),
             lambda: market.propose(by="CSDC", title="again", options=options),
@@ -75,19 +77,3 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
             market.cast_vote(by="CSDC", proposal=1, ranking=[1]).check()
         assert run("draft", "send", draft, "--accept-risk", "--json").values["reason"] == "voted_twice"
         assert "voted_twice" in run("draft", "sign", posted, "CSDC", "--accept-risk", "--json").data
-
-
-def test_a_program_bound_to_an_older_node_still_votes_for_the_rules_of_its_release(tmp_path, monkeypatch, caplog):
-    run_older(monkeypatch, "CCDC", "CSDC", "VENUE-A", "VENUE-B")
-    monkeypatch.setattr("p2pledger.engine.server.observability.health.Monitor._connected_peers", lambda _: ())
-    with sync.Cluster(4, seed=7, directory=tmp_path / "net", rules=4, opening=False, processes=False) as cluster:
-        market = cluster.ledger(node="CCDC").market
-
-        def propose(version):
-            options = [{"name": "yes", "changes": [ActivateRules(version).encode().hex()]}]
-            return market.propose(by="CCDC", title="rules", options=options)
-
-        propose(5).check()
-        assert "VENUE-A could not be asked" in caplog.text
-        with pytest.raises(InvalidInput, match="would halt"):
-            propose(6)

@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from p2pledger.engine.network.events import WIRE_VERSIONS
+
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
 NEWEST_RULES_OF = {
     "8b1b3a8": 1,
@@ -73,6 +75,12 @@ def program_of(commit: str, *, is_optimised: bool = False) -> Path:
                 )
                 source.rename(kept)
     return kept.resolve()
+
+
+def admit_retired_clients(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let nodes in this process serve clients before 0.7.0, so that a test gets the records which those wrote."""
+    for name in "WIRE_VERSIONS", "_OFFERED_VERSIONS":
+        monkeypatch.setattr(f"p2pledger.engine.network.handshake.{name}", (*WIRE_VERSIONS, 4, 3))
 
 
 def environment_of(program: Path) -> dict[str, str]:

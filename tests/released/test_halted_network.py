@@ -7,7 +7,6 @@ their directories, executes that block, and activates the newest rules by vote.
 import json
 import subprocess
 import sys
-from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -20,24 +19,37 @@ from p2pledger.cluster.rules import rules_standing
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from p2pledger.primitives.errors import P2PLedgerError
 from tests.cli.commands import Command
-from tests.polling import await_until
 from tests.released.history import REPOSITORY, environment_of, program_of
 
 RELEASE = "e67925b"
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 PATIENCE_S = 120.0
-QUORUM = 3
 
-MAKE_A_NETWORK = """
+HALT_A_NETWORK = """
 import sys
-from p2pledger import sync
+from contextlib import suppress
+from datetime import timedelta
+import trio
+from p2pledger import Cluster, sync
 from p2pledger.primitives.parameters import Parameters
 
 with sync.Cluster(4, seed=7, directory=sys.argv[1], parameters=Parameters(epoch_blocks=20), processes=False) as cluster:
     fields = {"by": "broker-1", "other": "broker-2", "terms": sys.argv[2], "publishers": "CSDC", "greatest_age": 5}
     cluster.ledger("broker-1").do("agree_contract", **fields).check()
+
+async def halt():
+    async with Cluster(directory=sys.argv[1], ready_within_s=120) as cluster:
+        cluster.advance(timedelta(days=5))
+        # A node notices that its clock has jumped only at its next message. The last two may never get the block.
+        while len(running := [name for name in cluster.nodes if cluster.node(name).is_running]) > 2:
+            for name in running:
+                with trio.move_on_after(1), suppress(Exception):
+                    async with cluster.connect(node=name):
+                        pass
+            await trio.sleep(0.2)
+
+trio.run(halt)
 """
 
 
@@ -70,24 +82,6 @@ def loan_without_a_rate_name() -> Terms:
     )
 
 
-async def wait_for_halt(cluster: Cluster) -> set[str]:
-    """Return the crashed nodes once no quorum is left. The others may never receive the block.
-
-    A released node notices that its clock has jumped only at its next message, so keep connecting.
-    """
-
-    async def wake_running_nodes() -> list[str]:
-        running = [name for name in cluster.nodes if cluster.node(name).is_running]
-        for name in running:
-            with trio.move_on_after(1), suppress(P2PLedgerError):
-                async with cluster.connect(node=name):
-                    pass
-        return running
-
-    running = await await_until(wake_running_nodes, lambda up: len(up) < QUORUM, timeout_s=PATIENCE_S, interval_s=0.2)
-    return set(cluster.nodes) - set(running)
-
-
 @pytest.mark.slow
 async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rules(
     p2pledger: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -103,20 +97,14 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
 
     folder = tmp_path / "network"
     install(await trio.to_thread.run_sync(program_of, RELEASE))
-    make = [sys.executable, "-c", MAKE_A_NETWORK, str(folder), loan_without_a_rate_name().encode().hex()]
-    await trio.run_process(make, stdin=subprocess.DEVNULL)
+    make = [sys.executable, "-c", HALT_A_NETWORK, str(folder), loan_without_a_rate_name().encode().hex()]
+    with trio.fail_after(PATIENCE_S):
+        await trio.run_process(make, stdin=subprocess.DEVNULL)
+    crash = "AttributeError: 'NoneType' object has no attribute 'encode'"
+    assert sum(crash in log.read_text() for log in folder.glob("nodes/*/node.log")) >= 2
 
+    install(REPOSITORY)
     async with Cluster(directory=folder, ready_within_s=PATIENCE_S) as cluster:
-        cluster.advance(timedelta(days=5))
-        for name in await wait_for_halt(cluster):
-            assert "AttributeError: 'NoneType' object has no attribute 'encode'" in cluster.log_path(name).read_text()
-        for name in cluster.nodes:
-            await cluster.stop(name)
-
-        install(REPOSITORY)
-        async with trio.open_nursery() as nursery:  # A node is ready only once a quorum runs.
-            for name in cluster.nodes:
-                nursery.start_soon(cluster.restart, name)
         ledger = await cluster.ledger("broker-1")
         (await ledger.trade("broker-3", "broker-4", BOND, 5, price=f"500 {CASH}")).check()
         assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000 - 1_000

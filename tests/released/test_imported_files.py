@@ -5,15 +5,15 @@ import sys
 
 import pytest
 
-from p2pledger.market.conditions.calendars import CalendarRow
 from tests.cli.commands import environment
-from tests.released.history import environment_of, program_of
+from tests.released.history import admit_retired_clients, environment_of, program_of
 from tests.services.importing.firms import BUYER, SELLER, Firms, entered
 from tests.services.importing.imports import started
 
 
 @pytest.mark.slow
-def test_settled_pending_and_drafted_rows_do_not_enter_again(tmp_path, p2pledger):
+def test_settled_pending_and_drafted_rows_do_not_enter_again(tmp_path, p2pledger, monkeypatch):
+    admit_retired_clients(monkeypatch)
     released = environment(**environment_of(program_of("c7905d87")))
     with started(tmp_path, rules=6, overrides={"epoch_blocks": 16}) as cluster:
         firms, ledger = Firms(cluster, tmp_path), cluster.ledger()
@@ -51,10 +51,3 @@ def test_settled_pending_and_drafted_rows_do_not_enter_again(tmp_path, p2pledger
             ledger.decline(draft, by=party)
             assert entered(firms.load(party, *rows)) == 1
         assert firms.delivered() == 1 + 2 + 4 + 8
-
-        # The release still imports beside own references and a real-time calendar.
-        hours = {"opening_minute": "00:00", "settlement_minute": "14:00", "cut_off_minute": "24:00", "late": "move"}
-        ledger.do("set_calendar", by="CSDC", name="RT", utc_offset="+00:00", real_time=True, **hours).check()
-        assert CalendarRow.decode(ledger.client.rows(CalendarRow.table).lines[0][1]).real_time
-        load_with_release(SELLER, cluster.directory, "N,16,500")
-        assert firms.delivered() == 1 + 2 + 4 + 8 + 16

@@ -1,4 +1,4 @@
-"""Invitations pass between this code and 0.5.0, which knows no pinned block."""
+"""Invitations pass between this code and 0.7.0."""
 
 import json
 import os
@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from p2pledger.cluster.local import Cluster
-from tests.released.history import REPOSITORY, environment_of, program_of
+from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
 
 
 def run(program, *arguments):
@@ -20,13 +20,14 @@ def run(program, *arguments):
 
 @pytest.mark.slow
 async def test_each_release_joins_by_the_invitation_of_the_other(tmp_path):
-    earlier, directory = await trio.to_thread.run_sync(program_of, "ee852d0a"), tmp_path / "cluster"
+    earlier, directory = await trio.to_thread.run_sync(program_of, RELEASED[-1]), tmp_path / "cluster"
     call = partial(trio.to_thread.run_sync, run)
-    async with Cluster(1, directory=directory, rules=7, index=False):
+    async with Cluster(1, directory=directory, rules=9, index=False):
         for name, member, newcomer in ("old", REPOSITORY, earlier), ("new", earlier, REPOSITORY):
             file, home = tmp_path / f"{name}.json", tmp_path / name
             invited = await call(member, "node", "invite", file, "-d", directory)
-            assert ("trusted_header" in file.read_text()) == (member == REPOSITORY)
+            assert "trusted_header" in file.read_text()
             await call(newcomer, "node", "init", name, "--kind", "reader", "-d", home)
             joined = await call(newcomer, "node", "join", file, "-d", home)
-            assert (joined["genesis_hash"], joined.get("trusted_block")) == (invited["genesis_hash"], None)
+            assert joined["genesis_hash"] == invited["genesis_hash"]
+            assert joined["trusted_block"]

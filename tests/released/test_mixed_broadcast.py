@@ -1,4 +1,4 @@
-"""A node of 0.3.0 takes part in a network whose other validators send large batches in pieces."""
+"""A node of 0.7.0 takes part in a network whose validators send large batches in pieces."""
 
 import subprocess
 import sys
@@ -9,7 +9,7 @@ import trio
 
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.load.cluster_queries import open_world
-from tests.released.history import REPOSITORY, environment_of, program_of
+from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import BROKERS, PATIENCE_S, SEED, Gateway, Market, check, program_that_runs
 
 VALIDATORS = 8
@@ -18,8 +18,7 @@ BURST = 600
 # With so long a timeout, a slow machine causes no retransmission.
 MAKE_A_NETWORK = f"""
 import sys, trio
-from p2pledger import Cluster
-from p2pledger.primitives.parameters import Parameters
+from p2pledger import Cluster, Parameters
 
 async def main():
     parameters = Parameters(view_timeout_ms=60_000, view_timeout_cap_ms=60_000)
@@ -39,7 +38,7 @@ async def test_a_released_node_follows_and_feeds_a_network_that_sends_pieces(
         for name, value in environment_of(program).items():
             monkeypatch.setenv(name, value)  # the nodes inherit it
 
-    earlier = await trio.to_thread.run_sync(program_of, "8f7fdf91")
+    earlier = await trio.to_thread.run_sync(program_of, RELEASED[-1])
     use(earlier)
     await trio.run_process([sys.executable, "-c", MAKE_A_NETWORK, str(tmp_path / "network")], stdin=subprocess.DEVNULL)
     use(REPOSITORY)

@@ -1,4 +1,4 @@
-"""A node of 0.4.0 serves the pipelined catch-up and the state sync of a newer one."""
+"""A node of 0.7.0 serves the pipelined catch-up and the state sync of a newer one."""
 
 import shutil
 from dataclasses import replace
@@ -11,7 +11,7 @@ from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.lab.load.chain import wait_agreement
 from tests.cluster.damage import events
 from tests.cluster.trades import trade
-from tests.released.history import REPOSITORY, environment_of, program_of
+from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import PATIENCE_S, program_that_runs
 
 
@@ -23,8 +23,8 @@ async def test_a_released_node_serves_blocks_batches_and_a_snapshot(tmp_path, mo
         write_config(replace(load_config(tmp_path / "nodes" / name), **settings))
         await cluster.restart(name)
 
-    earlier = await trio.to_thread.run_sync(program_of, "c7905d87")
-    async with Cluster(2, seed=7, directory=tmp_path, rules=6, index=False, ready_within_s=PATIENCE_S) as cluster:
+    earlier = await trio.to_thread.run_sync(program_of, RELEASED[-1])
+    async with Cluster(2, seed=7, directory=tmp_path, rules=9, index=False, ready_within_s=PATIENCE_S) as cluster:
         new, old = cluster.nodes
         await cluster.stop(old)
         await restart(old, earlier, snapshot_every=5)

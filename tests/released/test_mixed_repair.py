@@ -1,4 +1,4 @@
-"""Nodes of 0.3.0 supply the good copies with which a newer node repairs itself."""
+"""Nodes of 0.7.0 supply the good copies with which a newer node repairs itself."""
 
 import random
 from pathlib import Path
@@ -12,7 +12,7 @@ from p2pledger.oversight.verification.stores import audit_directory
 from tests.cluster.damage import damage, events
 from tests.cluster.trades import trade
 from tests.polling import await_until
-from tests.released.history import REPOSITORY, environment_of, program_of
+from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import PATIENCE_S, program_that_runs
 
 
@@ -22,9 +22,9 @@ async def test_a_released_node_serves_a_repair(tmp_path: Path, monkeypatch: pyte
         for name, value in environment_of(program).items():
             monkeypatch.setenv(name, value)  # The nodes inherit it.
 
-    earlier = await trio.to_thread.run_sync(program_of, "8f7fdf91")
+    earlier = await trio.to_thread.run_sync(program_of, RELEASED[-1])
     use(earlier)
-    async with Cluster(2, seed=7, directory=tmp_path, rules=5, index=False, ready_within_s=PATIENCE_S) as cluster:
+    async with Cluster(2, seed=7, directory=tmp_path, rules=9, index=False, ready_within_s=PATIENCE_S) as cluster:
         new, old = cluster.nodes
         async with cluster.connect("broker-1", new) as client:
             height = await trade(cluster, client, 1)
@@ -35,11 +35,10 @@ async def test_a_released_node_serves_a_repair(tmp_path: Path, monkeypatch: pyte
         await cluster.restart(new)
         assert [program_that_runs(node.process.pid) for node in cluster.ps() if node.process] == [REPOSITORY, earlier]
         async with cluster.connect("broker-1", new) as client:
-            with pytest.raises(RequestFailed, match="is damaged"):  # The start has not needed its receipts.
+            with pytest.raises(RequestFailed, match="is damaged"):  # The start has not needed it.
                 await client.block(height)
-            await await_until(
-                lambda: len(events(folder, "repaired")), lambda count: count == 2, timeout_s=PATIENCE_S, interval_s=0.1
-            )
+            await await_until(lambda: events(folder, "repaired"), timeout_s=PATIENCE_S, interval_s=0.1)
+            assert (await client.block(height)).codes
             await trade(cluster, client, 1)
         assert not events(tmp_path / "nodes" / old, "stopped")
     assert audit_directory(tmp_path)[2] == []

@@ -1,4 +1,4 @@
-"""A network of an earlier version is upgraded node by node, and its clients notice nothing but a lost connection.
+"""A network of the previous release is upgraded node by node, and its clients notice nothing but a lost connection.
 
 The earlier program, built out of the history, makes a network and runs its four nodes. While trades fall due, one node
 after the other is stopped and started again as today's program, on the data that it has, snapshots included; the first
@@ -21,7 +21,6 @@ from p2pledger.client.access.consortium import load_node_key, node_directory, va
 from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.rules import lay_out
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, write_config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.rules_file import RulesProposal
@@ -29,7 +28,7 @@ from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.lab.load.cluster_queries import open_world
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.polling import await_until
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import (
@@ -47,15 +46,12 @@ SNAPSHOT_EVERY = 5
 EPOCH_BLOCKS = sized(20, full=40)
 
 MAKE_A_NETWORK = f"""
-import inspect, sys, trio
-from p2pledger import Cluster
-from p2pledger.primitives.parameters import Parameters
+import sys, trio
+from p2pledger import Cluster, Parameters
 
 async def main():
     made = {{"seed": {SEED}, "brokers": {len(BROKERS)}, "parameters": Parameters(epoch_blocks={EPOCH_BLOCKS})}}
-    if "processes" in inspect.signature(Cluster).parameters:
-        made["processes"] = False
-    async with Cluster(4, directory=sys.argv[1], opening=False, **made):
+    async with Cluster(4, directory=sys.argv[1], opening=False, processes=False, **made):
         pass
 
 trio.run(main)
@@ -63,12 +59,8 @@ trio.run(main)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "commit", [RELEASED[0], *(pytest.param(each, marks=pytest.mark.full_size) for each in RELEASED[1:-1]), RELEASED[-1]]
-)
-async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
-    commit: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_network_is_upgraded_node_by_node_while_trades_settle(tmp_path, monkeypatch) -> None:
+    commit = RELEASED[-1]
     earlier = await trio.to_thread.run_sync(program_of, commit)
     for name, value in environment_of(earlier).items():
         monkeypatch.setenv(name, value)  # the nodes inherit it
@@ -104,11 +96,7 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
 
             await market.settle(TRADES_A_STEP, replace_program)
             assert programs() == runs
-            if name == others[0] and commit == "c7905d87":  # Two nodes skip a slow leader, and a third waits for it.
-                for other in cluster.nodes[:-1]:
-                    cluster.delay(others[-1], other, 250)
-                await market.settle(TRADES_A_STEP)
-                cluster.heal()
+            await check_linearizable_reads(market)
             if name == first:
                 await check_warning(cluster, commit, [name for name in runs if runs[name] == earlier])
         await market.settle(TRADES_A_STEP)
@@ -123,7 +111,7 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
 @pytest.mark.slow
 @pytest.mark.full_size
 async def test_distant_validators_are_upgraded_and_one_goes_back_after_a_crash(tmp_path, monkeypatch) -> None:
-    """Once all four are new they propose early, so the earlier release finds such votes in a log."""
+    """They propose early, and each release finds such votes of the other in a log."""
     earlier = await trio.to_thread.run_sync(program_of, RELEASED[-1])
 
     def use(program: Path) -> None:
@@ -154,12 +142,17 @@ async def test_distant_validators_are_upgraded_and_one_goes_back_after_a_crash(t
         await check(market)
 
 
+async def check_linearizable_reads(market: Market) -> None:
+    """Each node gets the confirmations of a quorum, whichever releases its members run."""
+    told = max(height for outcomes in market.told.values() for height, _ in outcomes)
+    for node in market.cluster.nodes:
+        async with market.cluster.connect(node=node) as client:
+            assert await client.read_barrier(timeout_s=PATIENCE_S) >= told
+
+
 async def check_warning(cluster: Cluster, commit: str, older: list[str]) -> None:
     """The nodes of the earlier release are recognised, through a node of either release."""
-    if NEWEST_RULES_OF[commit] == FIRST_RULES:
-        return  # It cannot be told from the next release.
-    # An earlier node knows no releases, so the client must be free to ask the others.
-    async with cluster.connect(node="" if cluster.nodes[0] in older else cluster.nodes[0]) as client:
+    async with cluster.connect(node=cluster.nodes[0]) as client:
         [risk] = await upgrade_risks(client, [ActivateRules(NEWEST_RULES, 99, ())], pytest.fail)
     assert re.findall(rf"([\w-]+) runs release \S+ with rules up to {NEWEST_RULES_OF[commit]}", risk) == older
 
@@ -175,7 +168,7 @@ async def wait_for_snapshots(market: Market) -> None:
 
 
 async def activate_rules(market: Market, present: int) -> None:
-    """A quorum signs for the newest rules. That is a transaction; under version 1, a file that running nodes read."""
+    """A quorum signs for the newest rules."""
     cluster = market.cluster
     async with cluster.connect() as client:
         assert await rules_of(client) == present
@@ -186,10 +179,7 @@ async def activate_rules(market: Market, present: int) -> None:
     proposal = RulesProposal(cluster.genesis.network_id, NEWEST_RULES, epoch)
     for seat in cluster.genesis.validators[:3]:
         proposal = proposal.approved_by(load_node_key(cluster.directory, seat))
-    if present == FIRST_RULES:
-        assert lay_out(proposal, cluster.directory) == sorted(cluster.nodes)
-    else:
-        await transact(cluster, proposal.operation())
+    await transact(cluster, proposal.operation())
     # Blocks are made until the epoch is there, although nobody trades.
     await wait_agreement(cluster, PATIENCE_S, epoch * EPOCH_BLOCKS + 1)
     for node in cluster.nodes:
@@ -212,7 +202,7 @@ async def transact(cluster: Cluster, operation: ActivateRules) -> int:
 
 
 async def use_what_is_new(cluster: Cluster) -> None:
-    """An operation that version 1 lacks: it succeeds, and every node has its row."""
+    """An operation under the new rules succeeds, and every node has its row."""
     keys = [load_node_key(cluster.directory, seat) for seat in cluster.genesis.validators]
     operation = ActivateRules.with_approvals(cluster.genesis.network_id, NEWEST_RULES + 1, 1_000_000, keys)
     await wait_agreement(cluster, PATIENCE_S, await transact(cluster, operation))

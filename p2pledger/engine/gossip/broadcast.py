@@ -10,7 +10,7 @@ even a stream's first message crosses few links more than once.
 
 A new link begins with the offers and extents of all streams, so a reconnection needs no mechanism of its own.
 A restarted relay may be the only path between older nodes, so it fetches their whole windows. ``fetching.py`` acts on
-offers. Peers of release 0.4.0 take no part, and the relay floods them (``mesh.py``).
+offers.
 
 The numbers of rejected messages are flooded, so that the nodes beyond a validating relay do not take them for losses.
 """
@@ -206,10 +206,7 @@ class Broadcast:
 
     def request_confirmation(self, link: bytes, now_ms: int) -> range:
         """Make a peer fetch the own messages that it lacks, and ping it. Return the offered numbers."""
-        own, peer = self._streams.own, self.peers.get(link)
-        if peer is None:  # Release 0.4.0 fetches nothing.
-            self._links.ping(link)
-            return range(own.end, own.end)
+        own, peer = self._streams.own, self.peers[link]
         if numbers := self._streams.own_since(peer.started_ms):
             peer.offer(own, numbers.start, numbers.stop)
         self._send_offers(link, now_ms, is_last=True)
@@ -290,8 +287,7 @@ class Broadcast:
         for at in range(0, len(merged), MAX_ITEMS):
             message = Rejected(stream_id, tuple(merged[at : at + MAX_ITEMS]), is_own)
             for link in links:
-                if link in self._links.up_to_date:
-                    self._links.send(link, message)
+                self._links.send(link, message)
 
     def _send_offers(self, link: bytes, now_ms: int, *, is_last: bool = False) -> None:
         peer, extents = self.peers[link], []

@@ -1,8 +1,4 @@
-"""The messages that gossip nodes exchange besides payloads (docs/reference/protocol/gossip.md).
-
-Peers of release 0.4.0 know none of them. They are recognised by the empty name in their handshake. Peers of
-release 0.5.0 know those up to ``Evict``, and are recognised by their pings (``links.py``).
-"""
+"""The messages that gossip nodes exchange besides payloads (docs/reference/protocol/gossip.md)."""
 
 from __future__ import annotations
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.network.events import DialFailed
+from p2pledger.engine.network.handshake import OLDEST_PEER_RELEASE, RELEASE_TOO_OLD
 from p2pledger.primitives.backoff import Backoff
 
 Address = tuple[str, int]
@@ -16,8 +17,9 @@ FAILURES_BEFORE_WARNING: Final = 4
 FAILURE_REASONS: Final = {
     "not_admitted": "one of the two nodes does not admit the other's key",
     "wrong_network": "the node there belongs to another network",
-    "own_key": "the address leads to this node itself, or to one of release 0.4.0 with its key",
-    "duplicate_session": "the node there has another session with this key, and release 0.4.0 allows only one",
+    "own_key": "the address leads to this node itself",
+    "duplicate_session": "the node there has another session with this node",
+    RELEASE_TOO_OLD: f"the node there runs a release of p2pledger before {OLDEST_PEER_RELEASE}, and must be upgraded",
 }
 _BACKOFF_MS: Final = Backoff(100, 3_000)
 _OWN_ADDRESS_BACKOFF_MS: Final = Backoff(100, 60_000)

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from hashlib import sha256
 from typing import Final, TypeVar
 
-from p2pledger.engine.gossip.control import CONTROL_TYPES, Goodbye, Offers
+from p2pledger.engine.gossip.control import CONTROL_TYPES
 from p2pledger.engine.network.effects import Disconnect, Send
 from p2pledger.engine.network.events import Event, Received, SessionClosed, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
@@ -39,18 +39,13 @@ _TYPES: Final = CONTROL_TYPES | {
     kind.type: kind for kind in (Ping, Pong, Payload, PayloadHead, Piece, HavePayloads, WantPayload, MeshLink)
 }
 _REVISION: Final = 2
-"""The value of a ping. Earlier releases send 0, and would end the session at a message of this revision."""
+"""The value of a ping. A node of 0.7.0 sends all control messages only to peers that state it."""
 _KEEPALIVE_PONG: Final = Pong(1)
 """An unsolicited pong. It tells a neighbour that awaits the answer to its ping that this node is slow, not frozen."""
 
 
 def link_id(key: bytes, name: str) -> bytes:
     return key + name.encode()
-
-
-def is_legacy(link: bytes) -> bool:
-    """Return whether the peer runs release 0.4.0."""
-    return len(link) == KEY_BYTES
 
 
 class Links:
@@ -64,8 +59,6 @@ class Links:
         """The number of unanswered pings for each link."""
         self.pong_counts: Counter[bytes] = Counter()
         """The number of answered pings for each link."""
-        self.up_to_date: set[bytes] = set()
-        """The links whose peers know all control messages."""
         self.last_progress_ms = 0
         """The last time that a neighbour with an unanswered ping reported that it is still reading."""
         self.faults: list[PeerFault] = []
@@ -108,15 +101,9 @@ class Links:
     def send(self, link: bytes, message: Message) -> None:
         self.relay.out.append(Outgoing(link, message, False))
 
-    def send_to_up_to_date(self, message: Message) -> None:
-        for link in sorted(self.up_to_date):
+    def send_to_all(self, message: Message) -> None:
+        for link in sorted(self.sessions):
             self.send(link, message)
-
-    def is_goodbye(self, link: bytes, message: Message) -> bool:
-        """Return whether a message says that its sender stops. Release 0.5.0 says so by its last offers."""
-        if isinstance(message, Offers):
-            return message.is_last and link not in self.up_to_date
-        return isinstance(message, Goodbye) and not message.link
 
     def push(self, link: bytes, frames: Iterable[Message]) -> None:
         """Send the frames of a payload. A full queue drops them."""
@@ -156,8 +143,6 @@ class Links:
         if message.type in CONTROL_TYPES:
             self.control.append((key, message))
         elif isinstance(message, Ping):
-            if message.sent_ms >= _REVISION:
-                self.up_to_date.add(key)
             self._pongs.append(Send(number, Pong(message.sent_ms).encode()))
         elif not isinstance(message, Pong):
             if now_ms >= self._last_keepalive_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
@@ -176,7 +161,6 @@ class Links:
         if key is not None:
             del self.sessions[key], self.silent_ticks[key]
             self.pong_counts.pop(key, None)
-            self.up_to_date.discard(key)
             self.closed.append(key)
             self._last_keepalive_ms.pop(number, None)
             if self.unanswered_pings.pop(key, 0) and number in self._sessions_sent_to:

@@ -24,7 +24,7 @@ from typing import Final
 
 from p2pledger.engine.gossip.control import MAX_LINK_BYTES, Evict, Goodbye, Introduce
 from p2pledger.engine.gossip.dialling import FAILURES_BEFORE_WARNING, Address, describe_failure
-from p2pledger.engine.gossip.links import LEFT, Links, is_legacy
+from p2pledger.engine.gossip.links import LEFT, Links
 from p2pledger.engine.network.addressbook import Endpoint
 from p2pledger.engine.network.effects import Dial
 from p2pledger.engine.network.events import DialFailed, SessionOpened
@@ -213,7 +213,7 @@ class Membership:
                         self._add(encoded, scope)
             case Evict():
                 self._pause(member, now_ms)
-            case _ if self._links.is_goodbye(link, message):
+            case Goodbye(b""):
                 self._on_own_goodbye(link, member, now_ms)
             case Goodbye(departed, encoded) if departed not in self._members:
                 endpoint = Endpoint.decode(encoded)
@@ -285,12 +285,11 @@ class Membership:
         # If it displaced a recent goodbye, that one's echo would count as new, and so on without end.
         if len(self._departed_links) < _MAX_GOODBYES or self._departed_links.oldest_value() < now_ms - _VACANT_MS:
             self._departed_links.put(link, now_ms)
-            self._links.send_to_up_to_date(Goodbye(link[:MAX_LINK_BYTES], endpoint.encode()))
+            self._links.send_to_all(Goodbye(link[:MAX_LINK_BYTES], endpoint.encode()))
 
     def _introduce(self, link: bytes) -> None:
-        if not is_legacy(link):
-            self._members[link].owes_addresses = True
-            self._links.send(link, Introduce(self._ip, self._port, self._is_fixed(link)))
+        self._members[link].owes_addresses = True
+        self._links.send(link, Introduce(self._ip, self._port, self._is_fixed(link)))
 
     def _add(self, encoded: bytes, source_scope: int) -> _Candidate | None:
         endpoint, candidates = Endpoint.decode(encoded), self._candidates
@@ -305,7 +304,7 @@ class Membership:
         return candidates.setdefault(address, _Candidate(endpoint, scope))
 
     def _is_silent(self, link: bytes) -> bool:
-        return not is_legacy(link) and self._links.silent_ticks.get(link, 0) > _SILENT_TICKS
+        return self._links.silent_ticks.get(link, 0) > _SILENT_TICKS
 
     def _evict_surplus(self, newcomer: bytes, now_ms: int) -> None:
         """Close a silent link, or else the oldest of the direction that has too many."""

@@ -8,9 +8,7 @@ Each envelope is one payload of the relay. A receiver checks it in this order:
     sequence numbers        messages that have arrived before are removed (``duplicates.py``)
     ``validate``            messages that the application rejects are removed
 
-The remaining messages are passed on (``broadcast.py``) and delivered (``ordering.py``). Peers of release 0.4.0 get
-them from the relay, which pushes to all of them that the origin has not served, and repairs losses by its
-announcements. It caches payloads only while such a peer is connected.
+The remaining messages are passed on (``broadcast.py``) and delivered (``ordering.py``).
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ from p2pledger.engine.gossip.control import Fetch, Goodbye
 from p2pledger.engine.gossip.dialling import Address, FixedLinks
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter, ReceivedSequences, to_ranges
 from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope, Message
-from p2pledger.engine.gossip.links import KEY_BYTES, LEFT, Links, is_legacy, link_id
+from p2pledger.engine.gossip.links import KEY_BYTES, LEFT, Links, link_id
 from p2pledger.engine.gossip.membership import Membership
 from p2pledger.engine.gossip.ordering import Ordering
 from p2pledger.engine.gossip.streams import WINDOW_MS, Streams
@@ -113,7 +111,6 @@ class Mesh:
         self._started_ms = self._heartbeat_ms = now_ms
         self._backlogs: dict[bytes, tuple[int, int]] = {}
         """For each link, the newest time of its envelopes, and when the last one arrived."""
-        self._legacy_links: list[bytes] = []
         self.queued_bytes = 0
         self.links = Links(self._relay, keypair.public_key + run_id)
         self.duplicate_filter = DuplicateFilter()
@@ -153,14 +150,12 @@ class Mesh:
         """Sign and send the queued messages. Without a peer they wait in the window."""
         if not self._queue:
             return
-        own, receivers = self.streams.own, self._legacy_links + self.broadcast.choose_recipients()
+        own, receivers = self.streams.own, self.broadcast.choose_recipients()
         recipients = tuple(link[:KEY_PREFIX_BYTES] for link in receivers[:MAX_RECIPIENTS])
         for entries in _split_into_envelopes(self._queue):
             envelope = Envelope(self._keypair.public_key, self._run_id, own.end, wall_ms, recipients, entries)
             data = envelope.sign_and_encode(self._network, self._keypair)
             own.grow(own.end, own.end + len(entries), now_ms)
-            if self._legacy_links:
-                self._relay.publish(0, data, now_ms)
             if not receivers:
                 self.streams.unsent_ends.add(own.end)
             self.broadcast.spread(own, (range(envelope.first, own.end), own.end, now_ms, data), b"", ())
@@ -206,7 +201,7 @@ class Mesh:
             self._warn("peer_faults", f"a peer was disconnected: {self.links.faults.pop()}")
         while self.links.unconfirmed_peers:
             link = self.links.unconfirmed_peers.pop()
-            if self.broadcast.is_stopping or is_legacy(link):
+            if self.broadcast.is_stopping:
                 what = f"peer {link[:KEY_BYTES].hex()} disconnected before confirming its messages"
                 self._warn("unconfirmed", f"{what}, and may have lost some")
         if self.ordering.held_bytes:
@@ -244,11 +239,9 @@ class Mesh:
     def stop(self, now_ms: int) -> None:
         """Stop dialling, and ask all peers to confirm their messages."""
         self.fixed.targets.clear()
-        self.links.send_to_up_to_date(Goodbye(b"", b""))
+        self.links.send_to_all(Goodbye(b"", b""))
         self.membership = None
         self.broadcast.stop(now_ms)
-        for link in self._legacy_links:
-            self.links.ping(link)
 
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the frames to send, the sessions to end, and the addresses that are due to be dialled."""
@@ -266,15 +259,8 @@ class Mesh:
             if not self.fixed.on_dialled(event.called, link, now_ms) and not is_discovered:
                 self._disconnect(link)
                 return
-        if is_legacy(link):
-            self._legacy_links.append(link)
-            self._relay.is_caching = True
-            self._add_peer(link)
-        else:
-            neighbour = self._relay.neighbours[link]
-            neighbour.is_linked = neighbour.gets_announcements = False
-            self.links.ping(link)  # The peer must know the revision before it answers the status.
-            self.broadcast.on_opened(link, now_ms)
+        self.links.ping(link)  # The peer must know the revision before it answers the status.
+        self.broadcast.on_opened(link, now_ms)
         if self.membership is not None:
             self.membership.on_opened(link, event)
         self.links.ping(link)  # The answer shows that the other end is ready too.
@@ -312,9 +298,6 @@ class Mesh:
             self.confirmations.on_closed(link)
             if self.membership is not None:
                 self.membership.on_closed(link)
-            if link in self._legacy_links:
-                self._legacy_links.remove(link)
-                self._relay.is_caching = bool(self._legacy_links)
             if link in self.peers:
                 self.peers.remove(link)
                 self.peer_events.append(PeerEvent(link[:KEY_BYTES], False))
@@ -330,19 +313,11 @@ class Mesh:
     def _accept(self, delivery: Delivery, envelope: Envelope, now_ms: int, wall_ms: int) -> list[Message]:
         """Relay the new and valid messages of a verified envelope, and return those to deliver now."""
         messages = self._select_new_valid(delivery.source, envelope, now_ms, wall_ms)
+        if not messages:
+            return []
         data = delivery.data
-        if messages and len(messages) == sum(not isinstance(entry, bytes) for entry in envelope.entries):
-            if self._legacy_links:
-                served = {envelope.origin[:KEY_PREFIX_BYTES], *envelope.recipients}
-                unserved = [link for link in self._legacy_links if link[:KEY_PREFIX_BYTES] not in served]
-                self._relay.push(delivery, unserved)
-        else:
-            self._relay.reject(delivery)
-            if not messages:
-                return []
+        if len(messages) < sum(not isinstance(entry, bytes) for entry in envelope.entries):
             data = envelope.redact_except({message.sequence - envelope.first for message in messages}).encode()
-            if self._legacy_links:
-                self._relay.publish(0, data, now_ms)
         numbers: Sequence[int] = range(messages[0].sequence, messages[-1].sequence + 1)
         if len(numbers) > len(messages):
             numbers = array("Q", (message.sequence for message in messages))
@@ -397,7 +372,7 @@ class Mesh:
         if len(valid) < len(new):
             rejected = {message.sequence for message in new} - {message.sequence for message in valid}
             self.broadcast.reject(stream, to_ranges(sorted(rejected)), now_ms, is_own=True)
-        if len(present) < len(envelope.entries):  # Earlier releases show rejections only by their digests.
+        if len(present) < len(envelope.entries):  # A digest stands for a message that a relay has rejected.
             removed = [number for number, entry in enumerate(envelope.entries, envelope.first) if type(entry) is bytes]
             self.broadcast.reject(stream, to_ranges(removed), now_ms, is_own=False)
         if valid or run.newest_ms:  # Origins whose messages are all rejected take no room.

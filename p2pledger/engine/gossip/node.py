@@ -21,6 +21,7 @@ from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES,
 from p2pledger.engine.gossip.links import KEY_BYTES
 from p2pledger.engine.gossip.mesh import Counters, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, PeerEvents, Subscription
+from p2pledger.engine.network.handshake import RELEASE_TOO_OLD
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.primitives.conversions import convert_buffer
 from p2pledger.primitives.errors import InvalidInput, require_type
@@ -31,7 +32,7 @@ _MAX_QUEUED_BYTES: Final = 262_144
 _YIELD_INTERVAL_S: Final = 0.01
 """How long a task may keep publishing before it lets the queued messages be signed and sent."""
 _MAX_PEER_EVENTS: Final = 4_096
-_REFUSALS: Final = ("not_admitted", "wrong_network")
+_REFUSALS: Final = ("not_admitted", "wrong_network", RELEASE_TOO_OLD)
 """The failures after which ``join`` does not try again."""
 
 

@@ -25,10 +25,10 @@ from heapq import heappop, heappush
 from typing import Final
 
 from p2pledger.engine.gossip.broadcast import LOSS_DELAY_MS, Broadcast
-from p2pledger.engine.gossip.control import MAX_ITEMS, CutOff
+from p2pledger.engine.gossip.control import MAX_ITEMS, CutOff, Goodbye
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, to_ranges
 from p2pledger.engine.gossip.envelope import Message
-from p2pledger.engine.gossip.links import KEY_BYTES, TICK_MS, Links, is_legacy
+from p2pledger.engine.gossip.links import KEY_BYTES, TICK_MS, Links
 from p2pledger.engine.gossip.streams import OVERHEAD_BYTES, WINDOW_MS, Stream
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import Message as ControlMessage
@@ -97,7 +97,7 @@ class Ordering:
         if isinstance(message, CutOff):
             holds = filter(None, map(self._holds.get, message.streams))
             self._mark_cut_off([hold for hold in holds if hold.newest[1] == link and hold.cut_off_tick < self._tick])
-        elif self._links.is_goodbye(link, message):
+        elif isinstance(message, Goodbye) and not message.link:
             self._stopped_links.put(link, None)
 
     def tick(self) -> None:
@@ -130,7 +130,7 @@ class Ordering:
     def _is_link_broken(self, hold: _Hold) -> bool:
         _, link = hold.newest
         has_origin_stopped = link in self._stopped_links and link[:KEY_BYTES] == hold.stream.id[:KEY_BYTES]
-        if has_origin_stopped or is_legacy(link):  # Neither will fill a gap later.
+        if has_origin_stopped:  # It will not fill a gap later.
             return False
         return self._links.silent_ticks.get(link, _SILENT_TICKS) >= _SILENT_TICKS
 
@@ -139,7 +139,7 @@ class Ordering:
             hold.cut_off_tick = self._tick
             hold.stream.searched = range(0)  # The peers' answers were not their last.
         for at in range(0, len(holds), MAX_ITEMS):
-            self._links.send_to_up_to_date(CutOff(tuple(hold.stream.id for hold in holds[at : at + MAX_ITEMS])))
+            self._links.send_to_all(CutOff(tuple(hold.stream.id for hold in holds[at : at + MAX_ITEMS])))
 
     def _hold(self, stream: Stream, batch: list[Message], link: bytes) -> None:
         hold = self._holds.setdefault(stream.id, _Hold(stream))

@@ -53,18 +53,14 @@ _RECOVERY_BYTES: Final = 8 * _MIB
 
 
 class _Limit(NamedTuple):
-    """The queue at which a task waits, and for how long the session may take nothing.
-
-    Peers of release 0.4.0 get a shorter queue, because they drop messages that have waited for two minutes.
-    """
+    """The queue at which a task waits, and for how long the session may take nothing."""
 
     queue_bytes: int
-    legacy_queue_bytes: int
     timeout_s: float
 
 
-_READER_LIMIT: Final = _Limit(40 * _MIB, 8 * _MIB, 5.0)
-_PUBLISHER_LIMIT: Final = _Limit(24 * _MIB, _SHORT_QUEUE_BYTES, 10.0)
+_READER_LIMIT: Final = _Limit(40 * _MIB, 5.0)
+_PUBLISHER_LIMIT: Final = _Limit(24 * _MIB, 10.0)
 """Its timeout exceeds a reader's, so a neighbour that waits for a stalled peer does not count as stalled itself."""
 
 
@@ -321,7 +317,7 @@ class Transport:
 
 
 def _is_full(session: Session, limit: _Limit) -> bool:
-    return session.queued_bytes >= (limit.queue_bytes if session.identity.name else limit.legacy_queue_bytes)
+    return session.queued_bytes >= limit.queue_bytes
 
 
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:

@@ -3,7 +3,7 @@
 A validator that lacks a session with another would miss its proposals, and the certificates that it collects. It would
 then be late for its own turns. So it names the unreachable validators to two peers, with the query ``detour``, and they
 pass on each valid proposal and certificate from those. A query replaces the previous one, and lasts for the session.
-Older releases refuse it, and other peers are asked instead. Without any helper, resends repair the loss, slowly.
+If a peer refuses it, another one is asked instead. Without any helper, resends repair the loss, slowly.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
-from p2pledger.engine.network.routes import COLLECTING_WIRE_VERSION
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.codec import Fields
@@ -82,7 +81,6 @@ class Detours(PeerProtocol):
         others = keys[seat + 1 :] + keys[:seat]
         unreachable = tuple(key for key in others if key not in host.nodes)[:_MAX_SOURCES]
         peers = [host.nodes[key] for key in others if key in host.nodes and key not in self._refusers]
-        peers = [session for session in peers if session.identity.wire_version >= COLLECTING_WIRE_VERSION]
         for rank, session in enumerate(sorted(peers, key=lambda session: session.key in slow)):
             wanted = unreachable if rank < _HELPERS else ()
             if wanted != self._requested.get(session.key, ()) and _REQUEST_ID not in session.questions:

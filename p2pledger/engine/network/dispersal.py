@@ -21,8 +21,8 @@ cannot frame a relay. The assembled batch is validated like one that the maker s
 There is no erasure code. Tolerating a third of the relays that way would cost half as many bytes again, and a message
 from every validator for every batch, also while nothing fails.
 
-A maker's batches reach the node in the order in which they were sent, whole or in pieces. Peers below wire version 3
-get whole batches. Pieces travel over the same sessions as whole batches, so only nodes that may read them get them.
+A maker's batches reach the node in the order in which they were sent, whole or in pieces. Pieces travel over the
+same sessions as whole batches, so only nodes that may read them get them.
 """
 
 from __future__ import annotations
@@ -56,7 +56,6 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 
-DISPERSING_WIRE_VERSION: Final = 3
 _MIN_RELAYS: Final = 6
 _MIN_BATCH_BYTES: Final = 4_096
 _MAX_DIRECT_BYTES: Final = 262_144
@@ -154,7 +153,7 @@ class Dispersal(PeerProtocol):
         self._node = host.node
         self._key = host.node.keypair.public_key
         self._deliver = deliver
-        self._is_enabled = is_enabled
+        self.is_enabled = is_enabled
         self._relay_rotation = 0
         self._sent: BoundedMap[bytes, _SentBatch] = BoundedMap(limit=_MAX_SENT_BATCHES)
         self._suspensions: dict[bytes, _Suspension] = {}
@@ -164,10 +163,6 @@ class Dispersal(PeerProtocol):
         self._dropped = 0
         self.batches_sent = 0
         """New batches that this node has sent in pieces."""
-
-    def is_supported_by(self, session: PeerSession) -> bool:
-        """Return whether batches may travel in pieces over this session."""
-        return self._is_enabled and session.identity.wire_version >= DISPERSING_WIRE_VERSION
 
     def _is_validator(self, key: bytes) -> bool:
         return self._node.validators.signer_index(key) is not None
@@ -193,7 +188,7 @@ class Dispersal(PeerProtocol):
         if len(data) < _MIN_BATCH_BYTES or len(self._node.validators) <= _MIN_RELAYS:
             return False
         host, pool = self._host, self._node.pool
-        receivers = {key: session for key, session in host.nodes.items() if self.is_supported_by(session)}
+        receivers = dict(host.nodes) if self.is_enabled else {}
         able = [member.key for member in self._node.validators.members if member.key in receivers]
         direct_bytes = pool.lane_bytes(self._key) * len(able)
         is_light = is_new and direct_bytes <= max(_MAX_DIRECT_BYTES, _MAX_DIRECT_FACTOR * pool.open_bytes)
@@ -331,7 +326,7 @@ class Dispersal(PeerProtocol):
 
     def _forward(self, maker: PeerSession, piece: Piece) -> None:
         host = self._host
-        numbers = [each.number for each in host.nodes.values() if each is not maker and self.is_supported_by(each)]
+        numbers = [each.number for each in host.nodes.values() if each is not maker]
         if host.allow_request(maker, len(numbers) * len(piece.data) // PIECE_BYTES):
             payload = piece.encode()
             host.emit(*[Send(number, payload, True) for number in numbers])

@@ -13,6 +13,9 @@ from p2pledger.primitives.deferred import dataclass
 VALIDATOR, OBSERVER, CLIENT = 0, 1, 2
 """Roles in ``hello``."""
 
+WIRE_VERSIONS: Final = (6, 5)
+"""The wire versions of this release and of the previous one."""
+
 
 @dataclass(frozen=True, slots=True)
 class Identity:
@@ -21,7 +24,7 @@ class Identity:
     node_key: bytes
     role: int
     name: str
-    wire_version: int = field(default=1, compare=False)
+    wire_version: int = field(default=WIRE_VERSIONS[0], compare=False)
     """The newest version of the protocol that both ends speak."""
 
 

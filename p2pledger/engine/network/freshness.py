@@ -18,8 +18,7 @@ node's own clock is used, so a confirmation that waited in a socket while the pr
 A validator with sessions to all others believes each witness about itself only. Any other node may have no session with
 most witnesses. It also believes what its neighbours have heard, and makes them probe in turn.
 
-Nodes probe only on demand: for ``KEEP_ACTIVE_MS`` after a read, or once for each ``ProbeWanted``. A peer of wire
-version 1 is sent the query ``status`` instead.
+Nodes probe only on demand: for ``KEEP_ACTIVE_MS`` after a read, or once for each ``ProbeWanted``.
 """
 
 from __future__ import annotations
@@ -31,11 +30,10 @@ from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
-from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.messages import MAX_WITNESSES, Answer, Confirmation, Probe, Query
+from p2pledger.primitives.chain.messages import MAX_WITNESSES, Confirmation, Probe
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
 
@@ -43,15 +41,12 @@ MAX_AGE_MS: Final = 5_000
 """The greatest age of a quorum's confirmation with which a node is current."""
 KEEP_ACTIVE_MS: Final = 30_000
 """How long after a read the node keeps confirming that it is up to date, so that the next read need not wait."""
-PROBING_WIRE_VERSION: Final = 2
 _RENEW_MS: Final = 2_000
 """The age at which a confirmation is renewed."""
 _MIN_RETRY_MS: Final = 100
 _MAX_RETRY_MS: Final = 1_000
 _MAX_HOPS: Final = 16
 _RECENT_BLOCKS: Final = 64
-_STATUS_REQUEST_OFFSET: Final = REQUEST_NUMBERS["status"].start
-"""The offset added to a probe's time to form the request number of the ``status`` query that replaces the probe."""
 
 _Claim = tuple[int, dict[bytes, int]]
 """A peer's report: a height, and for each witness key a time at which that witness knew of no greater height."""
@@ -68,11 +63,6 @@ class Freshness(PeerProtocol):
         self._has_seats = host.genesis.engine in ("simplex", "poa")
         self.confirmed_ms: float = -inf
         """The latest time as of which a quorum has confirmed that this node's final height is up to date."""
-        self.unopposed_ms: float = -inf
-        """The latest time at which enough witnesses had confirmed this node that the others could not form a quorum.
-
-        It is weaker than ``confirmed_ms``, because it is reliable only if no confirming witness lies.
-        """
         self._confirmation_times: dict[bytes, int] = {}
         """For each witness key, the latest time as of which that witness has confirmed this node's final height."""
         self._claims: dict[bytes, list[_Claim]] = {}
@@ -148,7 +138,6 @@ class Freshness(PeerProtocol):
         """Require a new confirmation: the machine may have slept, and the steady clock does not count that time."""
         self._resumed_ms = now_ms = self._host.now_ms
         self.confirmed_ms = min(self.confirmed_ms, now_ms - MAX_AGE_MS - 1)
-        self.unopposed_ms = min(self.unopposed_ms, now_ms - MAX_AGE_MS - 1)
 
     def poll(self) -> None:
         """Count the claims that the final height has reached, and probe if that is due."""
@@ -180,10 +169,7 @@ class Freshness(PeerProtocol):
             if (is_direct and key not in weights) or now_ms < session.probe_due_ms:
                 continue
             session.probe_due_ms = now_ms + _MAX_RETRY_MS
-            if session.identity.wire_version >= PROBING_WIRE_VERSION:
-                host.send(session, Probe(now_ms, 0 if is_direct else hops))
-            else:
-                host.send(session, Query(_STATUS_REQUEST_OFFSET + now_ms, "status", ()))
+            host.send(session, Probe(now_ms, 0 if is_direct else hops))
         self._record_claim(self._own_key, self._own_claimed_height(), {self._own_key: now_ms})
 
     @property
@@ -228,18 +214,6 @@ class Freshness(PeerProtocol):
         times = {} if self._expects_full_mesh else {key: message.sent_ms - age_ms for key, age_ms in message.others}
         self._record_claim(session.key, message.height, times | {session.key: message.sent_ms})
 
-    def try_handle_answer(self, session: PeerSession, answer: Answer) -> bool:
-        """Return whether this answers a ``status`` query sent in place of a probe.
-
-        If so, count it as a confirmation.
-        """
-        if answer.request not in REQUEST_NUMBERS["status"]:
-            return False
-        match answer.code, answer.result:
-            case "", (_, int(height), *_) if height >= 0:
-                self.on_confirmation(session, Confirmation(answer.request - _STATUS_REQUEST_OFFSET, height, height, ()))
-        return True
-
     def on_disconnect(self, session: PeerSession) -> None:
         self._claims.pop(session.key, None)
 
@@ -267,8 +241,6 @@ class Freshness(PeerProtocol):
         self._claims = {sender: claims for sender, claims in self._claims.items() if claims}
         levels = {key: time_ms for key, time_ms in self._confirmation_times.items() if time_ms >= self._resumed_ms}
         self.confirmed_ms = max(self.confirmed_ms, _quorum_time_ms(levels, weights, quorum))
-        blocking = min(quorum, sum(weights.values()) - quorum + 1) if self._has_seats else quorum
-        self.unopposed_ms = max(self.unopposed_ms, _quorum_time_ms(levels, weights, blocking))
 
 
 def _merge_newest_times(newest: dict[bytes, int], times: Mapping[bytes, int]) -> None:

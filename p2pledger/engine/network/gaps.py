@@ -8,8 +8,6 @@
 * **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
   It asks its peers for that epoch's proof, one after the other, and verifies the answer. Its signers may have
   retired, so it must also agree with the node's own state and blocks.
-
-Both use queries. Older releases answer an unknown query with an error code, and keep the session.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ A session is open when ``accept`` was both sent and received. Until then nothing
 their refusal codes:
 
     form                              malformed, unknown_role
-    a wire version in common          unknown_wire_version
+    a wire version in common          release_too_old, unknown_wire_version
     network and genesis               wrong_network, wrong_genesis
     not oneself, not somebody else    own_key, wrong_peer (the dialled node has another key); only the operator of
                                       a node comes as a client with its own key
@@ -31,7 +31,7 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
-from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, WIRE_VERSIONS, Identity
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
@@ -39,8 +39,12 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Delegation, Keypair, verify
 
-WIRE_VERSIONS: Final = (6, 5, 4, 3, 2, 1)
-"""The supported wire versions, the preferred one first."""
+RELEASE_TOO_OLD: Final = "release_too_old"
+OLDEST_PEER_RELEASE: Final = "0.7.0"
+_RETIRED_RELEASES: Final = {1: "0.1.0 or 0.2.0", 2: "0.3.0", 3: "0.4.0 or 0.5.0", 4: "0.6.0"}
+"""The releases that are refused, by their newest wire version."""
+_OFFERED_VERSIONS: Final = (*WIRE_VERSIONS, 1)
+"""Version 1 is never accepted. A retired release would otherwise hang up before it reads why it is refused."""
 _MAX_WIRE_VERSIONS: Final = 32
 _MAX_NAME_BYTES: Final = 64
 _MAX_REFUSAL_TEXT_BYTES: Final = 512
@@ -138,6 +142,14 @@ def _decode_delegation(network_id: bytes, fields: Fields) -> Delegation:
     return Delegation(network_id, key, expires_ms, fields.binary("delegation", 64))
 
 
+def _too_old_message(role: int, release: str) -> str:
+    """Return a sentence for the users of both ends, since both show it."""
+    problem = f"runs p2pledger {release}, and the other end needs {OLDEST_PEER_RELEASE} or later"
+    if role == CLIENT:
+        return f"the client {problem}: upgrade the client"
+    return f"a node {problem}: upgrade all nodes of that release at once"
+
+
 def hello_message(genesis_hash: bytes, role: int, own_certificate: bytes, peer_certificate: bytes) -> bytes:
     """Return the bytes that ``hello`` signs. The certificates are DER, and "own" means the sender's."""
     hashes = sha256(own_certificate).digest(), sha256(peer_certificate).digest()
@@ -214,7 +226,7 @@ class Handshake:
         message = hello_message(local.genesis_hash, local.role, self._certificate, self._peer_certificate)
         signer, delegation = self._session_key or (local.keypair, None)
         return Hello(
-            WIRE_VERSIONS,
+            _OFFERED_VERSIONS,
             local.genesis_hash[:8],
             local.genesis_hash,
             local.keypair.public_key,
@@ -258,6 +270,8 @@ class Handshake:
             raise PeerFault(f"role {hello.role} is unknown", code="unknown_role")
         version = next((version for version in WIRE_VERSIONS if version in hello.wire_versions), None)
         if version is None:
+            if release := _RETIRED_RELEASES.get(max(hello.wire_versions, default=0)):
+                raise PeerFault(_too_old_message(hello.role, release), code=RELEASE_TOO_OLD)
             offered = ", ".join(map(str, hello.wire_versions)) or "none"
             spoken = ", ".join(map(str, WIRE_VERSIONS))
             raise PeerFault(

@@ -85,7 +85,7 @@ class LastVotes(PeerProtocol):
     def on_answer(self, session: PeerSession, answer: Answer) -> None:
         """Handle a peer's answer.
 
-        Raises PeerFault if it is malformed or unrequested. An older release sends an error code.
+        Raises PeerFault if it is malformed or unrequested. A refusal counts as an answer without votes.
         """
         if REQUEST_ID not in session.questions:
             raise PeerFault("the peer sent an unrequested answer", code="wrong_role")

@@ -13,8 +13,8 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses.queries import BatchAnswer, BlockAnswer, TransactionsAnswer
 
-_LAST_READABLE_RULES: Final = {1: 7, 2: 7, 3: 7, 4: 8, 5: 9}
-"""By earlier wire version, the last rules version whose transactions its clients may be sent."""
+_LAST_READABLE_RULES: Final = {5: 9}
+"""By the previous release's wire version, the last rules version whose transactions its clients may be sent."""
 
 
 def adapt_answer(node: Node, wire_version: int, kind: str, reply: Answer) -> Answer:

@@ -251,7 +251,7 @@ class Peer:
         self.reports = PeerReports(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
         self._detours = None if self._routes is None or degree else Detours(self)
-        self._reads = FreshReads(self, self.freshness, self._respond, self._send_answer)
+        self._reads = FreshReads(self, self.freshness, self._respond)
         self._read_index = ReadIndex(self, self._send_if_connected)
         self._stream_waits = StreamWaits(self, self.freshness, self._reads)
         self._batch_exchange = BatchExchange(self, self._batch_fetcher)
@@ -603,7 +603,7 @@ class Peer:
                 self._send_answer(session, self.reports.answer(message))
             case Query() if message.kind == RECENT_QUERY:
                 self._stream_waits.on_query(session, message, size_bytes)
-            case Query() if message.kind == READ_INDEX_QUERY and session.identity.wire_version > 1:
+            case Query() if message.kind == READ_INDEX_QUERY:
                 self._read_index.on_query(session, message)
             case Query() if message.kind == CLAIM_QUERY and not session.is_client:
                 self._send_answer(session, self._read_index.answer_probe(message))
@@ -672,7 +672,7 @@ class Peer:
                     or not self._dispersal.queue_if_blocked(message, sender, digest)
                 ):
                     self._on_batch(message, sender, digest)
-            case Piece() | BatchHead() | WantPieces() if self._dispersal.is_supported_by(session):
+            case Piece() | BatchHead() | WantPieces() if self._dispersal.is_enabled:
                 self._dispersal.on_message(session, message)
             case BlockMessage(data):
                 arrived = Block.decode(data)
@@ -696,7 +696,6 @@ class Peer:
                     self.reports.try_handle_answer(session, message)
                     or (self._detours is not None and self._detours.try_handle_answer(session, message))
                     or self._read_index.try_handle_answer(session, message)
-                    or self.freshness.try_handle_answer(session, message)
                 ):
                     self._gaps.on_answer(session, message)
             case Probe():

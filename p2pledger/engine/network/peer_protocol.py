@@ -4,7 +4,7 @@ To add one, subclass ``PeerProtocol``, put it in the list in ``Peer.__init__``, 
 ``Peer._on_node_message``. It reaches the node and the sessions through ``Host`` (``block_exchange.py``).
 
 A new message also needs an entry in ``_MESSAGE_TYPES`` (``primitives/chain/messages.py``), and a new version in
-``WIRE_VERSIONS`` (``handshake.py``). Send it only if ``session.identity.wire_version`` has it: a node of an earlier
+``WIRE_VERSIONS`` (``events.py``). Send it only if ``session.identity.wire_version`` has it: a node of the previous
 release ends the session on an unknown message.
 """
 

@@ -1,7 +1,7 @@
 """Nodes tell each other their release and their time, with the query ``release``.
 
-A node asks when a session opens, and again with each heartbeat. Older releases refuse the query, and are recognised by
-their wire version. The reports are claims for operators to read: consensus and the ledger never use them.
+A node asks when a session opens, and again with each heartbeat. The reports are claims for operators to read: consensus
+and the ledger never use them.
 
 The exchange also measures the round trip. A freshness probe goes just before it, and reports a validator's height.
 """
@@ -42,8 +42,7 @@ class PeerReports(PeerProtocol):
         self.query_release(session)
 
     def query_release(self, session: PeerSession) -> None:
-        is_older = session.release is not None and session.release.time_ms is None
-        if self.sends_queries and not is_older and REQUEST_ID not in session.questions:
+        if self.sends_queries and REQUEST_ID not in session.questions:
             session.questions.add(REQUEST_ID)
             session.release_asked_ms, session.release_asked_height = self._host.now_ms, self._host.node.final_height
             self._host.send(session, Query(REQUEST_ID, RELEASE_QUERY, ()))
@@ -57,11 +56,9 @@ class PeerReports(PeerProtocol):
             return False
         height = self._host.node.final_height if self._is_overdue(session) else session.release_asked_height
         session.questions.remove(REQUEST_ID)
-        told = (
-            NodeRelease.from_wire_version(session.identity.wire_version)
-            if answer.code
-            else NodeRelease.decode(answer.result)
-        )
+        if answer.code:
+            return True
+        told = NodeRelease.decode(answer.result)
         session.release = told
         if told.time_ms is not None:
             session.clock_offsets_ms = told.time_ms - self._host.now_ms, told.time_ms - session.release_asked_ms

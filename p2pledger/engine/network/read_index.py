@@ -23,7 +23,7 @@ Clients see only final blocks, and a final block's ancestors are final. So no cl
 behind gets no quorum from former validators, since the honest ones claim more than F. If F reaches the end of an epoch
 during a round, the claims are weighed again by the next set, whose new members are probed.
 
-The probe is not the message ``Probe``, because releases up to 0.4.0 answer that even after they have lost votes.
+The probe is not the message ``Probe``, since a ``Confirmation`` has no sequence number.
 """
 
 from __future__ import annotations
@@ -74,8 +74,6 @@ class ReadIndex(PeerProtocol):
         self._claims: dict[bytes, int] = {}
         """Each node's lowest claim in this round."""
         self._probe_due_ms: dict[bytes, int] = {}
-        self._legacy_peers: set[bytes] = set()
-        """The connected peers that do not know the probe."""
 
     def on_query(self, session: PeerSession, query: Query) -> None:
         if query.arguments:
@@ -106,8 +104,6 @@ class ReadIndex(PeerProtocol):
                     self._probe_due_ms[key] = self._host.now_ms + _REFRESH_MS
             case "", _:
                 raise PeerFault("the peer's claim is not a pair of heights", code="malformed")
-            case "unknown_query", _:
-                self._legacy_peers.add(key)
         return True
 
     def on_connect(self, session: PeerSession) -> None:
@@ -115,7 +111,6 @@ class ReadIndex(PeerProtocol):
 
     def on_disconnect(self, session: PeerSession) -> None:
         self._probe_due_ms.pop(session.key, None)
-        self._legacy_peers.discard(session.key)
 
     def poll(self) -> None:
         """Answer the reads that are confirmed, impossible or expired, and probe for the others."""
@@ -185,6 +180,4 @@ class ReadIndex(PeerProtocol):
             return f"the engine is {host.genesis.engine}, and only simplex finalises blocks by a quorum's votes"
         if host.is_relaying and not self._is_quorum({self._own_key, *host.nodes}):
             return "the network relays messages, and this node's neighbours are not a quorum"
-        if not self._is_quorum({seat.key for seat in self._node.validators.members} - self._legacy_peers):
-            return "too many validators run release 0.4.0 or older"
         return ""

@@ -1,9 +1,7 @@
 """Prevents a node from presenting a stale state as the current one.
 
 A query about the present is answered at once while the node is current (``freshness.py``). Otherwise it waits up to
-``WAIT_MS`` for a confirmation, and is then answered with a mark that says whether it is stale. A client of wire version
-1 cannot read a mark, so it is refused with the code ``stale``, unless the validators that have not confirmed the node
-are too few to make a block.
+``WAIT_MS`` for a confirmation, and is then answered with a mark that says whether it is stale.
 
 The query ``current`` may name a height. It then waits in the same way until a later block is final, so that a client
 can follow the chain without polling. The query ``log`` waits for entries (``proved_logs.py``).
@@ -16,13 +14,13 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from p2pledger.engine.network.block_exchange import Host
-from p2pledger.engine.network.freshness import MAX_AGE_MS, PROBING_WIRE_VERSION, Freshness
+from p2pledger.engine.network.freshness import Freshness
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.proved_logs import LOG_QUERY, make_readiness_check
 from p2pledger.engine.network.queries import session_access
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
-from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES, STALE, Staleness
+from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 
 WAIT_MS: Final = 2_000
 _MAX_WAITING_BYTES: Final = 4 * 1_048_576
@@ -49,7 +47,7 @@ def _leave_unmarked(answer: Answer) -> Answer:
 class FreshReads(PeerProtocol):
     """Holds queries until a quorum confirms that the node is up to date.
 
-    ``respond`` answers a query from the final state, and ``refuse`` sends a given answer.
+    ``respond`` answers a query from the final state.
     """
 
     def __init__(
@@ -57,9 +55,8 @@ class FreshReads(PeerProtocol):
         host: Host,
         freshness: Freshness,
         respond: Callable[[PeerSession, Query, AnswerMarker], None],
-        refuse: Callable[[PeerSession, Answer], None],
     ) -> None:
-        self._host, self._freshness, self._respond, self._refuse = host, freshness, respond, refuse
+        self._host, self._freshness, self._respond = host, freshness, respond
         self._waiting: list[_WaitingQuery] = []
         self._waiting_bytes = 0
 
@@ -68,19 +65,14 @@ class FreshReads(PeerProtocol):
         return self._waiting[0].until_ms if self._waiting else None
 
     def on_query(self, session: PeerSession, query: Query, size_bytes: int) -> None:
-        # An index does not know whether its node is current, and only newer clients ask the node.
-        if query.kind not in CURRENT_STATE_QUERIES and (query.kind != "index" or _supports_stale_marks(session)):
+        if query.kind not in CURRENT_STATE_QUERIES:
             self._respond(session, query, _leave_unmarked)
             return
         self._freshness.keep_active()
         now_ms, size_bytes = self._host.now_ms, size_bytes + _QUERY_OVERHEAD_BYTES
         has_room = self._waiting_bytes + size_bytes <= _MAX_WAITING_BYTES
         has_news = self._make_update_check(session, query)
-        if (
-            (has_news() and self._is_current(session))
-            or self._freshness.unconfirmed_for_ms(now_ms) >= WAIT_MS
-            or not has_room
-        ):
+        if (has_news() and self._is_current()) or self._freshness.unconfirmed_for_ms(now_ms) >= WAIT_MS or not has_room:
             self._answer(session, query)
             return
         self._waiting.append(_WaitingQuery(session, query, has_news, now_ms + WAIT_MS, size_bytes))
@@ -95,7 +87,7 @@ class FreshReads(PeerProtocol):
             return
         waiting, self._waiting = self._waiting, []
         for each in waiting:
-            if (each.has_update() and self._is_current(each.session)) or self._host.now_ms >= each.until_ms:
+            if (each.has_update() and self._is_current()) or self._host.now_ms >= each.until_ms:
                 self._waiting_bytes -= each.size_bytes
                 self._answer(each.session, each.query)
             else:
@@ -110,27 +102,15 @@ class FreshReads(PeerProtocol):
                 return lambda: node.final_height > height
         return lambda: True
 
-    def _is_current(self, session: PeerSession) -> bool:
-        freshness = self._freshness
-        since_ms = freshness.confirmed_ms if _supports_stale_marks(session) else freshness.unopposed_ms
-        return self._host.now_ms - since_ms <= MAX_AGE_MS
+    def _is_current(self) -> bool:
+        return self._freshness.is_current(self._host.now_ms)
 
     def _answer(self, session: PeerSession, query: Query) -> None:
         now_ms, height = self._host.now_ms, self._host.node.final_height
-        reason = "" if self._is_current(session) else self._freshness.stale_reason(now_ms)
+        reason = self._freshness.stale_reason(now_ms)
         age_ms = (self._freshness.age_ms(now_ms) or 0) if reason else 0
 
         def add_stale_mark(answer: Answer) -> MarkedAnswer:
             return MarkedAnswer(answer.request, answer.code, answer.result, height, reason, age_ms)
 
-        if _supports_stale_marks(session):
-            self._respond(session, query, add_stale_mark)
-        elif reason:
-            sentence = f"{Staleness('', reason, height, age_ms or None)}; ask another node"
-            self._refuse(session, Answer(query.request, STALE, (sentence,)))
-        else:
-            self._respond(session, query, _leave_unmarked)
-
-
-def _supports_stale_marks(session: PeerSession) -> bool:
-    return session.identity.wire_version >= PROBING_WIRE_VERSION
+        self._respond(session, query, add_stale_mark)

@@ -125,7 +125,6 @@ class Neighbour:
     """The number of requested payloads that this neighbour has announced and not yet delivered."""
     allowance: TokenBucket = field(default_factory=TokenBucket)
     known: BoundedMap[bytes, None] = field(default_factory=lambda: BoundedMap(limit=_MAX_KNOWN_IDS))
-    gets_announcements: bool = True
 
     def mark_known(self, identifier: bytes) -> None:
         self.known.put(identifier, None)
@@ -202,7 +201,7 @@ class Relay:
         self.counters = RelayCounters()
         self.out: list[Outgoing] = []
         self.is_caching = True
-        """Whether payloads are kept for ``push`` and for requests. An owner with its own store turns it off."""
+        """Whether payloads are kept for forwarding and for requests. An owner with its own store turns it off."""
         self._seen: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_SEEN_IDS)
         self._cache: BoundedMap[bytes, _CachedPayload] = BoundedMap()
         self._cache_bytes = 0
@@ -549,8 +548,6 @@ class Relay:
         if not fresh:
             return
         for key, neighbour in self.neighbours.items():
-            if not neighbour.gets_announcements:
-                continue
             lacking = [identifier for identifier in fresh if identifier not in neighbour.known]
             for at in range(0, len(lacking), MAX_PAYLOAD_IDS):
                 self._send(key, HavePayloads(tuple(lacking[at : at + MAX_PAYLOAD_IDS])))

@@ -30,6 +30,5 @@ REQUEST_NUMBERS: Final = require_disjoint(
         "height_claim": range(2**60, 2**61),  # read_index.py: by the probe's sequence number
         "detour": _only(2**62 - 16),  # detours.py
         "release": _only(2**62 - 1),  # peer_reports.py
-        "status": range(2**62, 2**64),  # freshness.py: by the probe's time
     }
 )

@@ -24,9 +24,6 @@ equally long, its line has become longer; a busy node's answers vary.
 
 Few validators that vote all-to-all over a distance propose early (``simplex/__init__.py``). They also report their
 distances from a quorum to each other, so that one that is much worse placed than a quorum of others passes its turns.
-
-Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
-results like any other certificate or batch.
 """
 
 from __future__ import annotations
@@ -55,9 +52,6 @@ from p2pledger.primitives.chain.messages import (
 )
 from p2pledger.primitives.chain.votes import Certificate, Vote
 
-COLLECTING_WIRE_VERSION: Final = 2
-EARLY_PROPOSAL_WIRE_VERSION: Final = 5
-"""Older nodes accept an early proposal too. But they wait a timeout for a withdrawn one, and blame its leader."""
 NEAR_ROUND_TRIP_MS: Final = 5
 """The longest round trip to a peer that is near."""
 MAX_ALL_TO_ALL_VALIDATORS: Final = 32
@@ -178,14 +172,11 @@ class Routes:
     def on_disconnect(self) -> None:
         self._engine = None
 
-    def _can_collect_votes(self, session: PeerSession) -> bool:
-        return session.identity.wire_version >= COLLECTING_WIRE_VERSION and not self._host.is_relaying
-
     def _choose_collectors(self) -> None:
         validators = self._node.validators
         self._engine = self._node.simplex
         self._engine.leaders.distance_ms = self._excused_distance_ms
-        able = [session for session in self._host.nodes.values() if self._can_collect_votes(session)]
+        able = [] if self._host.is_relaying else list(self._host.nodes.values())
         seated = [session for session in able if validators.signer_index(session.key) is not None]
         routing = self._choose_routing(seated)
         collects = bool(seated) and routing is not Routing.ALL_TO_ALL
@@ -215,9 +206,7 @@ class Routes:
         for signer, member in enumerate(engine.validators.members):
             if (session := self._host.nodes.get(member.key)) is None:
                 continue
-            if session.identity.wire_version < EARLY_PROPOSAL_WIRE_VERSION:
-                engine.proposes_early = False
-            elif engine.allows_passing and session.sent_quorum_distance_ms != own_ms:
+            if engine.allows_passing and session.sent_quorum_distance_ms != own_ms:
                 session.sent_quorum_distance_ms = own_ms
                 self._host.send(session, QuorumDistance(own_ms))
             if session.quorum_distance_ms and signer not in self._skipped:
@@ -277,7 +266,7 @@ class Routes:
     def _probe_latency(self, session: PeerSession) -> None:
         validators = self._node.validators
         if (
-            self._can_collect_votes(session)
+            not self._host.is_relaying
             and not session.is_near
             and not session.pings_left
             and validators.signer_index(session.key) is not None
@@ -293,7 +282,7 @@ class Routes:
         self._recheck_ms = host.now_ms + _RECHECK_MS + host.now_ms % _RECHECK_MS  # Not in step with a slow disk.
         for signer in sorted(engine.leaders.skipped):
             session = host.nodes.get(engine.validators.members[signer].key)
-            if session is not None and self._can_collect_votes(session):
+            if session is not None and not self._host.is_relaying:
                 session.recheck_sent_ms = host.now_ms
                 host.send(session, Ping(host.now_ms))
 

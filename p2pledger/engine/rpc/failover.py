@@ -53,10 +53,6 @@ _MAX_SESSION_LOSSES: Final = 3
 """The maximum number of reconnections for one read, since a node may accept each session and then drop it."""
 _T = TypeVar("_T")
 _Answer: TypeAlias = Answer | MarkedAnswer
-_QUERIES_WITH_LEADING_HEIGHT: Final = frozenset(
-    {"holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"}
-)
-"""Queries whose result begins with the node's final height."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +87,6 @@ class Failover(Connection):
         self._search_lock = trio.Lock()
         self._search_due_s = -inf
         self._failover_count = 0
-        self._legacy_session_height: tuple[Session, int] = session, 0
-        """A session of wire version 1, whose answers cannot be marked as stale, and its node's last reported height."""
         self._witnesses: Confirmer | None = None
         """None trusts every node, as is right if the caller has given all the addresses."""
         self._unconfirmed_reason = ""
@@ -113,11 +107,9 @@ class Failover(Connection):
         return self._validate_answer(await self._wait_for_response(self._send_request(Query, kind, arguments)))
 
     async def standing(self) -> NodeFreshness:
-        """Ask this client's node whether it is current. A node of an earlier release always counts as current."""
+        """Ask this client's node whether it is current."""
         await self._resume_session()
         name = self.node.name
-        if self.node.wire_version == 1:
-            return NodeFreshness(await self._status_height(), None, True)
         answer = await self.query_connected_node("current")
         if not isinstance(answer, MarkedAnswer):
             raise self._protocol_error("the node's answer does not say whether the node is up to date")
@@ -186,23 +178,13 @@ class Failover(Connection):
                 raise self.connection_lost_error()
             return await self._witnesses.read(kind, arguments, seen)
         session, is_present = self._session, kind in CURRENT_STATE_QUERIES
-        height = self._legacy_session_height[1] if self._legacy_session_height[0] is session else 0
-        if is_present and session.identity.wire_version == 1 and (height < seen or kind == "current"):
-            height = await self._status_height()
-        if kind == "current" and session.identity.wire_version == 1:
-            answer: _Answer = Answer(0, "", (height, True))
-        else:
-            answer = self._validate_answer(await self._wait_with_watchdog(self._send_request(Query, kind, arguments)))
+        answer = self._validate_answer(await self._wait_with_watchdog(self._send_request(Query, kind, arguments)))
         is_present = is_present or (kind == READ_INDEX_QUERY and not answer.code)
-        if not is_present or answer.code == "unknown_query":  # An earlier release marks only the queries that it has.
+        if not is_present:
             return answer, None
-        mark = None
+        height, mark = 0, None  # An answer without a mark proves no height.
         if isinstance(answer, MarkedAnswer):
             height, mark = answer.height, _staleness_of(session.identity.name, answer)
-        else:
-            if kind in _QUERIES_WITH_LEADING_HEIGHT and answer.result and type(answer.result[0]) is int:
-                height = answer.result[0]
-            self._legacy_session_height = session, height
         if is_trusted:
             self.seen_height = max(self.seen_height, height)
         if (
@@ -311,10 +293,7 @@ class Failover(Connection):
             with suppress(P2PLedgerError):
                 other = await self.open_secondary(Failover, endpoint)
                 try:
-                    standing = await other.standing()
-                    # A node of an earlier release does not say whether it is current, so it must not be behind.
-                    is_level = other.node.wire_version > 1 or standing.height >= self.seen_height
-                    if _is_usable(standing, to_submit) and is_level and other.node.node_key != self.node.node_key:
+                    if _is_usable(await other.standing(), to_submit) and other.node.node_key != self.node.node_key:
                         found.append(endpoint)
                         nursery.cancel_scope.cancel()
                     await discover_and_probe(other)

@@ -42,7 +42,7 @@ UNSUPPORTED_CODES: Final = ("unknown_view", "unknown_query")
 """The refusals of a node whose release lacks a query. They say nothing about the ledger."""
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
 _ABRIDGED_TABLES: Final = 29, 30, 31, 32
-"""CALENDARS, INSTRUCTIONS, LEGS and AFFIRMATIONS, whose newest fields a node sends only on request."""
+"""CALENDARS, INSTRUCTIONS, LEGS and AFFIRMATIONS, whose newest fields a node of 0.7.0 sends only on request."""
 
 
 class NodeQueries(Failover):
@@ -78,10 +78,7 @@ class NodeQueries(Failover):
 
     @checks_arguments
     async def next_block(self, height: int) -> int:
-        """Return the final height as soon as it is above ``height``, or else after two seconds.
-
-        A node of an earlier release answers at once.
-        """
+        """Return the final height as soon as it is above ``height``, or else after two seconds."""
         return (await self._query_and_decode(CurrentAnswer, "current", height)).height
 
     @checks_arguments
@@ -166,20 +163,12 @@ class NodeQueries(Failover):
 
         ``after`` is the previous page's last key.
         """
-        for known in (9, 8, True) if table in _ABRIDGED_TABLES else ():  # True stands for rules version 7.
-            try:
-                return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit, known)
-            except RequestFailed as error:
-                if error.code != "bad_arguments":  # An older node has neither the argument nor such fields.
-                    raise
-        return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit)
+        version = (9,) if table in _ABRIDGED_TABLES else ()
+        return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit, *version)
 
     @checks_arguments
     async def proofs(self, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
-        """Return proofs of presence or absence for up to 64 rows (table, key), all in the newest certified state.
-
-        A node of an earlier release proves up to 16.
-        """
+        """Return proofs of presence or absence for up to 64 rows (table, key), all in the newest certified state."""
         answer = await self._query_and_decode(ProofsAnswer, "proofs", tuple((int(table), key) for table, key in rows))
         if len(answer.proofs) != len(rows):
             raise self._protocol_error(f"a query for {len(rows)} proofs was answered with {len(answer.proofs)} proofs")

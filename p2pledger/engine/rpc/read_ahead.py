@@ -15,7 +15,7 @@ from typing import Final, TypeAlias, TypeVar
 
 import trio
 
-from p2pledger.engine.rpc.connection import RequestFailed, TimedOut
+from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.rpc.queries import NodeQueries, decode_reply
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Value
@@ -77,7 +77,6 @@ class ReadAhead:
         self._client, self._timeout_s = client, timeout_s
         self._results: dict[str, dict[_Values, _Values]] = {}
         """The results of the last round of each kind of query, by their arguments."""
-        self._can_skip_chunks = True
         self.received_bytes = 0
 
     async def block(self, height: int) -> BlockAnswer:
@@ -91,13 +90,7 @@ class ReadAhead:
         wanted = self._predict(kind, arguments)[
             : next_window(len(last), max(map(_size_bytes, last.values()), default=0))
         ]
-        try:
-            results = await fetch_together([partial(self._client.query, kind, *one) for one in wanted], self._timeout_s)
-        except RequestFailed as error:
-            if kind != "snapshot" or error.code != "bad_arguments" or not self._can_skip_chunks:
-                raise
-            self._can_skip_chunks = False  # Up to release 0.4.0, only a chunk's answer locates the next chunk.
-            return await self.query(kind, *arguments)
+        results = await fetch_together([partial(self._client.query, kind, *one) for one in wanted], self._timeout_s)
         self.received_bytes += sum(map(_size_bytes, results))
         match kind, arguments:
             case "snapshot", (height, _):
@@ -113,7 +106,7 @@ class ReadAhead:
         """Return the arguments of this query, and of those that probably follow it."""
         blocks, ahead = self._results.get("block", {}), range(MAX_PIPELINED_QUERIES)
         match kind, arguments:
-            case "snapshot", _ if self._can_skip_chunks:
+            case "snapshot", _:
                 return [(*arguments, skip) for skip in ahead]
             case "block", (int(height),) if (height - 1,) in blocks:
                 return [(height + at,) for at in ahead]

@@ -67,7 +67,7 @@ class ReadBarriers(NodeQueries):
         with trio.move_on_after(timeout_s):
             while self.seen_height < min_height:
                 if await read_with_retry([self], lambda: self.next_block(min_height - 1), timeout_s) < min_height:
-                    await trio.sleep(_POLL_INTERVAL_S)  # A node of an earlier release does not wait.
+                    await trio.sleep(_POLL_INTERVAL_S)  # A node answers at once if too many queries wait there.
             return
         raise StaleAnswer(Staleness(self.node.name, "behind", self.seen_height))
 
@@ -75,11 +75,11 @@ class ReadBarriers(NodeQueries):
         try:
             await self._query_and_decode(CurrentAnswer, READ_INDEX_QUERY)
         except RequestFailed as error:
-            if error.code not in ("unknown_query", NOT_LINEARIZABLE):
+            if error.code != NOT_LINEARIZABLE:
                 raise
             raise RequestFailed(
                 f"node {self.node.name} cannot serve a linearizable read",
-                why="it runs release 0.4.0 or older" if error.code == "unknown_query" else error.why or error.what,
+                why=error.why or error.what,
                 hint="Give the height of an outcome as min_height instead",
                 code=NOT_LINEARIZABLE,
             ) from None

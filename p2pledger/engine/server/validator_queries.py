@@ -1,8 +1,7 @@
 """Queries that a node sends to the validators as a client: the addresses of others, and their state roots.
 
 The node asks each validator once when a session with it opens, and afterwards asks them in rotation. Each query also
-announces the node's own address. So validators that joined at different times find each other without a restart. A node
-of an earlier release answers that the query is unknown.
+announces the node's own address. So validators that joined at different times find each other without a restart.
 
 Only the newest state's root is compared with the validators', since every older root is checked against the next
 header. Without this comparison, a tampered snapshot of the newest height would go unnoticed while the network is idle.

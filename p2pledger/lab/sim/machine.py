@@ -208,8 +208,6 @@ class Machine:
     """The sessions that the running peer has been told about."""
     _timer_ms: int | None = None
     """The time at which the timer fires, by the machine's own clock."""
-    wire_version: int = 2
-    """The newest version of the wire protocol that this machine speaks."""
     _clock_error_ms: int = 0
     _told_error_ms: int = 0
     """The error of the Unix clock at the peer's last reading of it, in milliseconds."""
@@ -227,7 +225,7 @@ class Machine:
 
     @property
     def identity(self) -> Identity:
-        return Identity(self.keypair.public_key, VALIDATOR, self.alias or self.name, self.wire_version)
+        return Identity(self.keypair.public_key, VALIDATOR, self.alias or self.name)
 
     @property
     def now_ms(self) -> int:

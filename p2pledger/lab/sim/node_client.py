@@ -14,7 +14,6 @@ from typing import Any, cast
 
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.network.events import CLIENT, Identity
-from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.rpc.queries import NodeQueries
@@ -145,7 +144,7 @@ class Connector:
         else:
             client = _Client(self.world, name)
         try:
-            await client.open(Identity(keypair.public_key, CLIENT, name, WIRE_VERSIONS[0]), host)
+            await client.open(Identity(keypair.public_key, CLIENT, name), host)
             yield client
         finally:
             client.disconnect()

@@ -19,7 +19,6 @@ from typing import Final
 import msgpack
 
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_node_directory
-from p2pledger.engine.network import older_clients
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server.integrity import scrubbing, startup_repair
@@ -115,9 +114,6 @@ class RealStorage:
             connector = Connector(self._world)
             stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, connector)))
             stack.enter_context(runtime.replaced(startup_repair, "serve_from_store", connector.serve_stored))
-            # Scenarios use wire version 1 to test its routing under the newest rules. A real peer of that version is
-            # an old release, for which a node leaves out receipts that it cannot read. A repair needs them all.
-            stack.enter_context(runtime.replaced(older_clients, "_LAST_READABLE_RULES", {}))
             seeded = SimpleNamespace(**vars(os) | {"urandom": self._chance.randbytes})  # The id of a record log.
             stack.enter_context(runtime.replaced(record_log, "os", seeded))
             for module, name, values in _SETTINGS:

@@ -22,7 +22,6 @@ import msgpack
 from p2pledger.engine.directory.applications import read_application
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, SpareCoresSet
-from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.node.archive import Archive, Recovery
@@ -148,7 +147,6 @@ class Run:
                     disk=Disk(forgets_votes=scenario.forgets_votes),
                     sync_us=scenario.sync_us,
                     turn_us=scenario.turn_us,
-                    wire_version=1 if scenario.routing_of(name) == "wire version 1" else WIRE_VERSIONS[0],
                 )
             )
         self._storage = None

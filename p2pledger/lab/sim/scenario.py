@@ -59,7 +59,7 @@ _DISTANT_LATENCY_US: Final = 10_000
 _REMOTE_LINE_US: Final = 35_000
 LOSES_SEAT: Final = ("wipe", "leave", *LOSES_VOTES)
 """The faults after which a validator never votes again."""
-ROUTINGS: Final = {"by distance": None, "wire version 1": None, **{routing.value: routing for routing in Routing}}
+ROUTINGS: Final = {"by distance": None, **{routing.value: routing for routing in Routing}}
 """The ways in which a node can route its votes, by name. Each maps to the ``routing`` argument of the node's peer."""
 _SIZES: Final = (4, 4, 4, 4, 4, 4, 5, 7, 3, 1)
 _LATENCIES_US: Final = (200, 200, 2_000, 10_000, 40_000)

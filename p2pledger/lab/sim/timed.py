@@ -40,7 +40,6 @@ from p2pledger.engine.network.events import (
     TimerFired,
 )
 from p2pledger.engine.network.frames import HEADER_BYTES
-from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.topology import NodeLinks, Topology
@@ -175,7 +174,7 @@ class TimedValidator:
 
     def __init__(self, network: TimedNetwork, name: str, keypair: Keypair, cores: Cores) -> None:
         self.name = name
-        self.identity = Identity(keypair.public_key, VALIDATOR, name, network.wire_version)
+        self.identity = Identity(keypair.public_key, VALIDATOR, name)
         self.usage = Usage()
         self.tamper: Callable[[bytes], bytes | None] | None = None
         """An optional filter that makes this validator faulty.
@@ -525,10 +524,8 @@ class TimedNetwork(Schedule):
         seed: int = 1,
         shared_cores: int = 0,
         meter_ns: Callable[[], int] = time.thread_time_ns,
-        wire_version: int = WIRE_VERSIONS[0],
     ) -> None:
         super().__init__()
-        self.wire_version = wire_version
         self.genesis = genesis
         self.costs = costs
         self.seed = seed

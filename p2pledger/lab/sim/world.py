@@ -8,7 +8,6 @@ scheduling. All randomness comes from named streams (``lab.sim.random_streams``)
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import replace
 
 from p2pledger.engine.network.events import Identity
 from p2pledger.engine.network.tracing import Timelines
@@ -113,8 +112,6 @@ class World(Schedule):
         self.after(3 * self.weather.latency(client.name, machine.name), establish)
 
     def _open(self, one: Place, one_identity: Identity, other: Place, other_identity: Identity) -> Connection | None:
-        version = min(one_identity.wire_version, other_identity.wire_version)
-        one_identity, other_identity = (replace(each, wire_version=version) for each in (one_identity, other_identity))
         for place, stranger in ((one, other_identity), (other, one_identity)):
             if isinstance(place, Machine):
                 refusal = place.refusal_of(stranger)

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
-from typing import Any, Final, NamedTuple, Protocol, cast
+from typing import Final, NamedTuple, Protocol
 
 from p2pledger.engine.application import FinalState, NoAnswer, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Party, Table, TableRow, asset_of
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Party, Table, asset_of
 from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
-from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import rehearse, simulate
@@ -23,7 +22,6 @@ from p2pledger.market.features.applications.views import QUERY_VIEW
 from p2pledger.market.features.governance.rows import BylawRow
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
-from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow
 from p2pledger.market.holdings import queries as holding_queries
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
@@ -35,9 +33,8 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX, Fields, decode_trusted, encode
+from p2pledger.primitives.codec import U64_MAX, Fields, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.definitions import FIX_BYLAW, ISO20022_BYLAW
@@ -46,7 +43,6 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.responses import queries as answers
 from p2pledger.primitives.responses.identifiers import UNGUESSABLE_DIGITS
-from p2pledger.primitives.schema.forms import schema_history_of
 
 _PAGE: Final = 1_000
 _MAX_VIEW_ARGUMENTS: Final = 16
@@ -65,11 +61,6 @@ _SMALL_QUERY_US: Final = 50
 _VIEW_US: Final = 500
 _PROGRAM_US: Final = 30_000
 """The approximate time in microseconds in which the slowest program uses up a transaction's gas."""
-_SCHEMAS_OF_VERSION_8: Final[Mapping[int, tuple[type[TableRow], int]]] = {
-    Table.INSTRUCTIONS: (InstructionRow, 5),
-    Table.LEGS: (LegRow, 1),
-    Table.AFFIRMATIONS: (AffirmationRow, 1),
-}
 _READ_BY_VIEWS: Final = (
     Table.ASSETS,
     Table.DUE,
@@ -189,9 +180,9 @@ def _require_registered(reader: Reader, query: Query) -> None:
 def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
     _require_registered(reader, query)
     count, respond = _OF_STATES[query.kind]
-    if query.kind == "rows" and query.arguments[count:] in ((True,), (8,), (9,)):
+    if query.kind == "rows" and query.arguments[count:] == (9,):  # See ``NodeQueries.rows``.
         fields = Fields(query.arguments[:count], what="query rows", count=count)
-        return _rows(state, fields, reader, rules_version={8: 8, 9: 9}.get(query.arguments[count], 7))
+        return _rows(state, fields, reader)
     return respond(state, Fields(query.arguments, what=f"query {query.kind}", count=count), reader)
 
 
@@ -245,8 +236,8 @@ def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
     return answers.PartyAnswer(state.final_height, name, tuple(roles), row.policy.values())
 
 
-def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 6) -> answers.RowsAnswer:
-    """Return a page of a table's rows in key order, without proofs, for a client that knows ``rules_version``."""
+def _rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
+    """Return a page of a table's rows in key order, without proofs."""
     table = fields.integer("table", most=63)
     if table not in KEY_WIDTHS:
         raise NoAnswer("bad_arguments", f"there is no table {table}")
@@ -262,12 +253,6 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     while hidden := next((key for key, _ in found if is_private_row(table, key)), None):
         found, after = [line for line in found if line[0] < hidden], hidden[:1].ljust(len(hidden), b"\xff")
         found += state.final_version.scan(table, after=after, limit=limit - len(found))
-    if not Gate.LABELLED_CHARGES.applies(rules_version):
-        found = [(key, _as_in_version_8(table, data)) for key, data in found]
-    if not Gate.FIRMS_MATCH.applies(rules_version):
-        found = [(key, _as_in_version_7(table, data)) for key, data in found]
-    if not Gate.TRADES_SETTLE_ONCE.applies(rules_version):
-        found = [(key, _as_in_version_6(table, data)) for key, data in found]
     return answers.RowsAnswer(state.final_height, tuple(found))
 
 
@@ -305,34 +290,6 @@ def _governance_rows(state: State, fields: Fields, reader: Reader) -> answers.Ro
     if after is None or not after.startswith(prefix):
         raise reader.refusal(f"the whole table {table.name}")
     return answers.RowsAnswer(state.final_height, tuple(state.final_version.scan(table, prefix, after, limit)))
-
-
-def _as_in_version_8(table: int, data: bytes) -> bytes:
-    """Drop the fields of later rules versions from the rows of instructions, whichever these fields are."""
-    if table not in _SCHEMAS_OF_VERSION_8:
-        return data
-    kind, schema = _SCHEMAS_OF_VERSION_8[table]
-    found, *values = cast("tuple[Any, ...]", decode_trusted(data, what="row"))
-    if found <= schema:
-        return data
-    return kind.decode(encode((schema, *values[: schema_history_of(kind).counts[schema - 1]]))).encode()
-
-
-def _as_in_version_7(table: int, data: bytes) -> bytes:
-    if table == Table.CALENDARS:
-        return replace(CalendarRow.decode(data), cash_tolerances=()).encode()
-    if table == Table.INSTRUCTIONS and data[3] > 4:
-        return replace(InstructionRow.decode(data), firms=b"", stated_digest=b"", links=b"", conflict=b"").encode()
-    return data
-
-
-def _as_in_version_6(table: int, data: bytes) -> bytes:
-    """Drop later fields from the two tables that the imports and gateways of 0.4.0 decode, whoever owns the rows."""
-    if table == Table.CALENDARS:
-        return replace(CalendarRow.decode(data), real_time=False).encode()
-    if table == Table.INSTRUCTIONS and data[3] > 3:  # The row's schema number follows the array's header.
-        return replace(InstructionRow.decode(data), own_reference="", former_digests=b"", first_trade_day=0).encode()
-    return data
 
 
 def _after(fields: Fields, width: int) -> bytes | None:

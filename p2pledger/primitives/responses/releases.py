@@ -28,13 +28,6 @@ class NodeRelease:
     def of_this_node(cls, time_ms: int) -> NodeRelease:
         return cls(__version__, NEWEST_RULES, max(0, time_ms))
 
-    @classmethod
-    def from_wire_version(cls, wire_version: int) -> NodeRelease:
-        """Return the release to assume for a node that does not know the ``release`` query: the last such release with
-        this wire version.
-        """
-        return cls("0.1.0", 4) if wire_version < 2 else cls("0.3.0", 5)
-
     def values(self) -> tuple[Value, ...]:
         return self.version, self.rules, self.time_ms
 

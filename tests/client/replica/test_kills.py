@@ -15,7 +15,7 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.client.replica.directory import SNAPSHOT_FILE
-from tests.released.history import environment_of, program_of
+from tests.released.history import RELEASED, environment_of, program_of
 from tests.sizes import sized
 
 LOOPS = {"broker-1": "trio", "broker-2": "asyncio", "broker-3": "trio"}
@@ -113,7 +113,7 @@ def test_all_replicas_end_with_every_acknowledged_write_once(tmp_path, seed):
 
 @pytest.mark.slow
 def test_a_rolling_upgrade_from_the_last_release_loses_no_write(tmp_path):
-    released, parties = program_of("c7905d87"), []
+    released, parties = program_of(RELEASED[-1]), []
     create = "import p2pledger.sync as s; s.Cluster(1, directory='net', opening=False, processes=False).start().close()"
     subprocess.run([sys.executable, "-c", create], cwd=tmp_path, env=os.environ | environment_of(released), check=True)
     with sync.Cluster(directory=tmp_path / "net") as cluster:

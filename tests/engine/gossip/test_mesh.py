@@ -6,6 +6,7 @@ from hashlib import sha256
 import msgpack
 import pytest
 
+from p2pledger.engine.gossip.control import CONTROL_TYPES, LinkStatus
 from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import MAX_ENTRIES, MAX_MESSAGE_BYTES, Envelope
@@ -38,7 +39,7 @@ def signed(*data, first=0, run_id=b"run-0001", time_ms=WALL_MS, recipients=(), n
 
 
 class Node:
-    """A mesh with three neighbours of release 0.4.0, on the sessions 0, 1 and 2. It delivers at once."""
+    """A mesh with three neighbours that want every envelope, on the sessions 0, 1 and 2. It delivers at once."""
 
     def __init__(self, validate=None):
         self.warnings = []
@@ -47,6 +48,7 @@ class Node:
         )
         for number, keypair in enumerate(NEIGHBOURS):
             self.mesh.handle([SessionOpened(number, Identity(keypair.public_key, OBSERVER, ""))], 0, WALL_MS)
+            self.receive_frames([LinkStatus(0, True, False), Pong(2), Pong(2)], number)
         self.mesh.take_effects(0)
 
     def receive(self, *envelopes, session=0, after_ms=0, topic=0):
@@ -57,9 +59,13 @@ class Node:
         events = [Received(session, frame.encode()) for frame in frames]
         return [message.data for message in self.mesh.handle(events, after_ms, WALL_MS + after_ms)]
 
+    def effects(self, now_ms=0):
+        """Return the effects, apart from control messages."""
+        effects = self.mesh.take_effects(now_ms)
+        return [x for x in effects if not isinstance(x, Send) or msgpack.unpackb(x.payload)[0] not in CONTROL_TYPES]
+
     def sent(self):
-        effects = self.mesh.take_effects(0)
-        return [(each.session, decode_message(each.payload)) for each in effects if isinstance(each, Send)]
+        return [(each.session, decode_message(each.payload)) for each in self.effects() if isinstance(each, Send)]
 
 
 def test_the_envelope_is_as_the_protocol_page_says():
@@ -168,14 +174,10 @@ def test_many_rejections_do_not_cut_off_the_neighbour():
     assert node.sent() == [(0, WantPayload(bytes(32), 0))]
 
 
-def test_recipients_of_the_origin_get_an_announcement_instead_of_a_copy():
+def test_recipients_of_the_origin_get_no_copy():
     node, envelope = Node(), signed(b"x", recipients=(NEIGHBOURS[1].public_key[:8],))
     node.receive(envelope)
     assert node.sent() == [(2, Payload(0, envelope.encode()))]
-    node.mesh.tick(500)
-    [(session, announcement)] = node.sent()
-    node.receive_frames([WantPayload(announcement.ids[0], 0)], session)
-    assert node.sent() == [(1, Payload(0, envelope.encode()))]
 
 
 @pytest.mark.parametrize(
@@ -196,7 +198,7 @@ def test_recipients_of_the_origin_get_an_announcement_instead_of_a_copy():
 def test_a_forgery_ends_the_session_and_takes_no_number(forged):
     node = Node()
     assert node.receive(forged) == []
-    assert [(type(effect), effect.session) for effect in node.mesh.take_effects(0)] == [(Disconnect, 0)]
+    assert [(type(each), each.session) for each in node.effects()] == [(Disconnect, 0)]
     assert node.mesh.counters.peer_faults == len(node.warnings) == 1
     assert node.receive(signed(b"x"), session=1) == [b"x"]
 
@@ -224,7 +226,7 @@ def test_an_address_is_redialled_with_backoff_and_one_warning():
     node, address, calls_ms = Node(), ("127.0.0.1", 7400), []
     node.mesh.fixed.targets[address] = DialTarget()
     for now_ms in range(0, 10_000, 100):
-        if node.mesh.take_effects(now_ms) == [Dial(*address)]:
+        if node.effects(now_ms) == [Dial(*address)]:
             calls_ms.append(now_ms)
             node.mesh.handle([DialFailed(*address, "cannot_connect")], now_ms, WALL_MS)
     assert calls_ms == [0, 100, 300, 700, 1_500, 3_100, 6_100, 9_100]
@@ -234,21 +236,20 @@ def test_an_address_is_redialled_with_backoff_and_one_warning():
 def test_an_inbound_peer_is_dialled_only_after_its_session_ends():
     node, address = Node(), ("127.0.0.1", 7400)
     node.mesh.fixed.targets[address] = DialTarget()
-    assert node.mesh.take_effects(0) == [Dial(*address)]
+    assert node.effects(0) == [Dial(*address)]
     node.mesh.handle([DialFailed(*address, "duplicate_session", NEIGHBOURS[0].public_key)], 0, WALL_MS)
-    assert node.mesh.take_effects(60_000) == []
+    assert node.effects(60_000) == []
     node.mesh.handle([SessionClosed(0)], 60_000, WALL_MS)
-    assert node.mesh.take_effects(60_000) == [Dial(*address)]
+    assert node.effects(60_000) == [Dial(*address)]
 
 
 @pytest.mark.parametrize(("has_published", "has_confirmed"), [(True, False), (True, True), (False, False)])
 def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_published, has_confirmed):
     node = Node()
-    node.receive_frames([Pong(0)])
     if has_published:
         node.mesh.publish("t", b"last")
         node.mesh.sign_and_send(0, WALL_MS)
-    node.mesh.links.ping(NEIGHBOURS[0].public_key)
+    node.mesh.stop(0)
     node.receive_frames([Pong(0)] * has_confirmed)
     node.mesh.handle([SessionClosed(0)], 0, WALL_MS)
     assert ["before confirming" in text for text in node.warnings] == [True] * (has_published and not has_confirmed)
@@ -257,9 +258,9 @@ def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_publ
 def test_an_address_with_the_own_key_is_dialled_again_since_it_may_be_a_balancer():
     node, address = Node(), ("localhost", 7400)
     node.mesh.fixed.targets[address] = DialTarget()
-    assert node.mesh.take_effects(0) == [Dial(*address)]
+    assert node.effects(0) == [Dial(*address)]
     node.mesh.handle([DialFailed(*address, "own_key")], 0, WALL_MS)
-    assert node.mesh.take_effects(60_000) == [Dial(*address)]
+    assert node.effects(60_000) == [Dial(*address)]
 
 
 def test_an_unbroken_backlog_does_not_expire():

@@ -199,10 +199,9 @@ class SmallNetwork:
     degree: int = 0
     """With one, sessions are only those of ``edges``, and things are relayed."""
     edges: frozenset[frozenset[int]] = frozenset()
-    wire_versions: dict[int, int] = field(default_factory=dict)
-    """By node; 1 if it is not named, so that its votes and batches go to everybody."""
     delay_ms: int = 1
-    routing: Routing | None = None
+    routing: Routing | None = Routing.ALL_TO_ALL
+    """None lets the nodes choose, as real ones do."""
     execution_ms: int = 0
     """The time that a block with transactions takes to execute."""
 
@@ -250,8 +249,7 @@ class SmallNetwork:
         self.step(number, SessionOpened(CLIENT_SESSION, Identity(CLIENT_KEY.public_key, CLIENT, "client")))
 
     def _open(self, number: int, other: int) -> None:
-        version = min(self.wire_versions.get(each, 1) for each in (number, other))
-        self.step(number, SessionOpened(other, Identity(NODE_KEYS[other].public_key, VALIDATOR, f"v{other}", version)))
+        self.step(number, SessionOpened(other, Identity(NODE_KEYS[other].public_key, VALIDATOR, f"v{other}")))
 
     # --- what happens ---------------------------------------------------------------------------------------------
 
@@ -343,6 +341,10 @@ class SmallNetwork:
             recovery = recovery or self.disks[number].recovery()
         self.peers[number] = self._make(number, recovery)
         self.timers[number] = None
+        self._queue[:] = [  # The messages of its old sessions are lost.
+            each for each in self._queue if not (isinstance(each[3], Received) and number in (each[2], each[3].session))
+        ]
+        heapq.heapify(self._queue)
         self.down.discard(number)
         self.step(number, Started())
         self._connect(number)

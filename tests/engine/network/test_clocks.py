@@ -9,7 +9,6 @@ from p2pledger.engine.network.peer_reports import REQUEST_ID
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from p2pledger.primitives.responses.releases import NodeRelease
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork
 
@@ -161,15 +160,15 @@ def test_only_the_wrong_clock_has_a_skew_however_slow_the_links_are(network: Sma
     assert network.peers[2].reports.skew_ms() == 0, "its own correction shows at once"
 
 
-def test_peer_releases_are_announced_or_inferred_from_the_wire_version(network: SmallNetwork):
+def test_peers_announce_their_releases(network: SmallNetwork):
     peer = network.peers[0]
     peer.reports.sends_queries = True
     network.is_dropped = lambda sender, receiver, payload: sender in (2, 3)
     network.step(0, ProbeWanted())
     network.run(10)
-    network.step(0, Received(2, Answer(REQUEST_ID, "unknown_query", ("there is no query 'release'",)).encode()))
+    network.step(0, Received(2, Answer(REQUEST_ID, "busy", ("try again",)).encode()))
     network.step(0, Received(3, Answer(REQUEST_ID, "", ("\x1b[2J", 6, 0)).encode()))
-    told, older = (peer.nodes[key.public_key].release for key in NODE_KEYS[1:3])
+    told, refused = (peer.nodes[key.public_key].release for key in NODE_KEYS[1:3])
     assert (told.version, told.rules) == (__version__, NEWEST_RULES)
-    assert older == NodeRelease("0.1.0", 4)
+    assert refused is None
     assert [(number, ended.session, ended.code) for number, ended in network.ended] == [(0, 3, "malformed")]

@@ -4,6 +4,7 @@ from itertools import pairwise
 
 import pytest
 
+from p2pledger.engine.network.routes import Routing
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.engine.network.changing_network import epochs
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
@@ -27,9 +28,9 @@ def latency_ms(network, number):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("wire_version", [1, 3])
-def test_consecutive_hung_leaders_are_skipped_after_two_timeouts(wire_version):
-    network = SmallNetwork(genesis_of(13), wire_versions=dict.fromkeys(range(13), wire_version))
+@pytest.mark.parametrize("routing", [Routing.ALL_TO_ALL, None])
+def test_consecutive_hung_leaders_are_skipped_after_two_timeouts(routing):
+    network = SmallNetwork(genesis_of(13), routing=routing)
     network.found()
     *hung, alive = coming_leaders(network, 5)
     network.down.update(hung)
@@ -69,11 +70,11 @@ def test_a_leader_reachable_only_through_relays_regains_its_full_timeout():
         assert peer.node.view - view == peer.final_height - height >= 7
 
 
-@pytest.mark.quick_cases("3-1200")
-@pytest.mark.parametrize(("wire_version", "delay_ms"), [(1, 1_200), (3, 1_200), (3, 2_500)])
-def test_views_that_are_notarised_just_after_their_timeout_lengthen_it(wire_version, delay_ms):
+@pytest.mark.quick_cases("None-1200")
+@pytest.mark.parametrize(("routing", "delay_ms"), [(Routing.ALL_TO_ALL, 1_200), (None, 1_200), (None, 2_500)])
+def test_views_that_are_notarised_just_after_their_timeout_lengthen_it(routing, delay_ms):
     """No validator may finalise such a view, and it ends without a nullification."""
-    network = SmallNetwork(wire_versions=dict.fromkeys(range(4), wire_version))
+    network = SmallNetwork(routing=routing)
     network.found()
     network.delay_ms = delay_ms
     assert latency_ms(network, 0) < 20 * delay_ms

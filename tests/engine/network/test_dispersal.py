@@ -37,9 +37,8 @@ def small_pieces(monkeypatch):
     monkeypatch.setattr(dispersal, "_PIECE_FANOUT_BYTES", 65_536)
 
 
-def network_of(size=10, *, old=(), found=True):
-    versions = {number: 2 if number in old else 3 for number in range(size)}
-    network = SmallNetwork(genesis_of(size, PARAMETERS), wire_versions=versions, delay_ms=4)
+def network_of(size=10, *, found=True):
+    network = SmallNetwork(genesis_of(size, PARAMETERS), routing=None, delay_ms=4)
     network.run(100)
     if found:
         network.found()
@@ -138,18 +137,6 @@ def test_a_maker_with_a_small_share_of_the_load_sends_directly():
     network.run(50)
     assert len(traffic(overheard, BatchMessage)) == 9
     assert not traffic(overheard, BatchHead)
-
-
-@pytest.mark.slow
-def test_older_nodes_get_whole_batches_and_no_new_message():
-    network = network_of(old=(3, 7))
-    overheard = network.capture_traffic()
-    transfers = submit(network)
-    network.run(200)
-    assert_settled_in_order(network, transfers)
-    assert {receiver for _, receiver, _ in traffic(overheard, BatchMessage)} == {3, 7}
-    assert {receiver for _, receiver, _ in traffic(overheard, BatchHead | Piece)} == {1, 2, 4, 5, 6, 8, 9}
-    assert len(set(network.heights())) == 1
 
 
 @pytest.mark.slow
@@ -326,7 +313,7 @@ class GrowingNetwork(ChangingNetwork):
 @pytest.mark.slow
 def test_pieces_travel_while_makers_and_relays_change_seats():
     parameters = replace(PARAMETERS, epoch_blocks=4)
-    network = GrowingNetwork(genesis_of(8, parameters), wire_versions=dict.fromkeys(range(10), 3), delay_ms=4)
+    network = GrowingNetwork(genesis_of(8, parameters), routing=None, delay_ms=4)
     network.run(100)
     network.found()
     network.seat(*range(2, 10))
@@ -411,13 +398,10 @@ HEAD, PIECES = forge_pieces(b"x" * 3 * PART_BYTES, relay=2)
         (MAKER, [replace(HEAD, relays=b"")], "malformed"),
         (MAKER, [forge_pieces(bytes(PARAMETERS.max_batch_bytes + PART_BYTES), relay=2)[0]], "too_large"),
         (MAKER, [HEAD, replace(PIECES[0], index=3)], "bad_piece"),
-        (9, [HEAD], "wrong_role"),
-        (9, [PIECES[0]], "wrong_role"),
-        (9, [WantPieces(bytes(32), (0,))], "wrong_role"),
     ],
 )
 def test_protocol_violations_end_the_session(sender, messages, code):
-    network = network_of(old=(9,), found=False)
+    network = network_of(found=False)
     for message in messages:
         network.receive(1, sender, message.encode())
     assert ended_sessions(network) == {(1, sender, code)}

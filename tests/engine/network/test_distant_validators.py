@@ -30,8 +30,8 @@ CONTINENTS = in_regions(("frankfurt", "virginia", "singapore"))
 SINGAPORE = 2
 
 
-def start(links, *, wire_version=5, **parameters):
-    setup = Setup(4, links, {"block_interval_ms": 20, **parameters}, wire_version=wire_version)
+def start(links, **parameters):
+    setup = Setup(4, links, {"block_interval_ms": 20, **parameters})
     trial = Trial(setup, Costs(sync_waits_us=(1_000,)), Silent(), meter_ns=lambda: 0)
     trial.network.run_until(trial.network.now_us + 2_000_000)
     return trial, trial.network.validators
@@ -46,12 +46,11 @@ def outcomes(validators, subject):
     return validators[0].peer.node.proposal_counts.by_key[subject.identity.node_key]
 
 
-@pytest.mark.parametrize(("wire_version", "blocks_per_s"), [(5, 45), (4, 28)])
-def test_blocks_follow_at_the_interval_unless_a_peer_is_older(wire_version, blocks_per_s):
-    trial, validators = start(COUNTRY, wire_version=wire_version)
+def test_blocks_follow_at_the_interval():
+    trial, validators = start(COUNTRY)
     sample = trial.offer(97, 1, 0.2)
-    assert blocks_per_s <= sample.blocks / sample.elapsed_s <= 50
-    assert all(bool(each.counters["early_proposal"]) == (wire_version == 5) for each in engines(validators))
+    assert 45 <= sample.blocks / sample.elapsed_s <= 50
+    assert all(each.counters["early_proposal"] for each in engines(validators))
     assert not any(each.passes_turns for each in engines(validators))
 
 

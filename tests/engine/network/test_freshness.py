@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.network.events import CLIENT, Identity, ProbeWanted, SessionOpened
+from p2pledger.engine.network.events import ProbeWanted
 from p2pledger.engine.network.freshness import KEEP_ACTIVE_MS, MAX_AGE_MS
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.market.serving.queries import KINDS
@@ -13,8 +13,6 @@ from p2pledger.primitives.chain.messages import Confirmation
 from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from tests.engine.network.small_network import (
     ACCOUNTS,
-    CLIENT_KEY,
-    CLIENT_SESSION,
     NODE_KEYS,
     SmallNetwork,
     chain_genesis,
@@ -22,9 +20,9 @@ from tests.engine.network.small_network import (
 )
 
 
-def founded(genesis=None, *, version=2, **options):
+def founded(genesis=None, **options):
     genesis = genesis or genesis_of()
-    network = SmallNetwork(genesis, wire_versions=dict.fromkeys(range(len(genesis.validators)), version), **options)
+    network = SmallNetwork(genesis, routing=None, **options)
     network.found()
     network.run(2_000)
     return network
@@ -42,10 +40,9 @@ def reason(network, number, rounds=1):
     return network.peers[number].freshness.stale_reason(network.now_ms)
 
 
-@pytest.mark.parametrize("version", [1, 2])
 @pytest.mark.parametrize("validators", [1, 4])
-def test_an_idle_node_is_confirmed_by_one_round_and_then_falls_silent(validators, version):
-    network = founded(genesis_of(validators), version=version)
+def test_an_idle_node_is_confirmed_by_one_round_and_then_falls_silent(validators):
+    network = founded(genesis_of(validators))
     freshness, sent = network.peers[0].freshness, network.sent
     assert freshness.age_ms(network.now_ms) is None
     assert reason(network, 0) == ""
@@ -60,7 +57,7 @@ def test_a_minority_whose_members_see_each_other_is_cut_off(engine):
     genesis = (
         genesis_of(7) if engine == "simplex" else chain_genesis(engine, 7, slot_ms=1_000, initial_difficulty=2**17)
     )
-    network = SmallNetwork(genesis, wire_versions=dict.fromkeys(range(7), 2))
+    network = SmallNetwork(genesis, routing=None)
     assert reason(network, 0) == ""
     split(network, 0, 1)
     assert [reason(network, number, rounds=3) for number in (0, 1, 2)] == ["cut_off", "cut_off", ""]
@@ -118,13 +115,8 @@ def test_one_liar_makes_a_validator_neither_stale_nor_current():
     assert [ending.code for _, ending in network.ended] == ["unasked"]
 
 
-def with_new_client(network):
-    network.step(0, SessionOpened(CLIENT_SESSION, Identity(CLIENT_KEY.public_key, CLIENT, "client", 2)))
-    return network
-
-
 def test_only_the_first_read_waits_and_the_network_falls_silent_after_the_last():
-    network = with_new_client(founded())
+    network = founded()
     waits_ms = []
     for _ in range(4):
         before_ms = network.now_ms
@@ -142,21 +134,12 @@ def test_every_query_about_the_present_is_marked_and_only_the_first_waits():
         *("status", "head", "forks", "storage", "index"),  # about the node
         *("block", "block_parts", "batch", "transactions", "turns", "snapshot"),  # about the past
     }
-    network = with_new_client(founded())
+    network = founded()
     split(network, 0)
     before_ms = network.now_ms
     assert {network.query(0, kind).stale for kind in sorted(CURRENT_STATE_QUERIES)} == {"cut_off"}
     assert network.now_ms - before_ms == WAIT_MS
     assert network.query(0, "holdings", ACCOUNTS["A"]).result[1]
-
-
-@pytest.mark.parametrize(("minority", "code"), [((0,), "stale"), ((0, 1), "")])
-def test_a_released_client_is_refused_if_the_others_could_have_made_a_block(minority, code):
-    network = founded()
-    split(network, *minority)
-    assert network.query(0, "holdings", ACCOUNTS["A"]).code == code
-    assert network.query(0, "index").code == (code or "no_index")
-    assert network.query(0, "status").code == ""
 
 
 @pytest.mark.slow

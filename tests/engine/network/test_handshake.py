@@ -64,7 +64,7 @@ def test_two_nodes_authenticate_each_other() -> None:
 def test_the_handshake_carries_the_role(role: int) -> None:
     bob = at_bob()
     bob.receive(hello_of(ALICE, role=role))
-    bob.receive(Accept(1).encode())
+    bob.receive(Accept(5).encode())
     assert bob.identity is not None
     assert bob.identity.role == role
 
@@ -88,12 +88,25 @@ def test_a_newer_node_with_a_compatible_version_is_accepted() -> None:
     assert at_bob().receive(hello_of(ALICE, wire_versions=(7, 6))) == Accept(6).encode()
 
 
-def test_an_older_node_is_known_by_its_version() -> None:
+def test_a_node_of_the_previous_release_is_known_by_its_version() -> None:
     bob = at_bob()
-    assert bob.receive(hello_of(ALICE, wire_versions=(1,))) == Accept(1).encode()
-    bob.receive(Accept(1).encode())
+    assert bob.receive(hello_of(ALICE, wire_versions=(5, 4, 3, 2, 1))) == Accept(5).encode()
+    bob.receive(Accept(5).encode())
     assert bob.identity is not None
-    assert bob.identity.wire_version == 1
+    assert bob.identity.wire_version == 5
+
+
+@pytest.mark.parametrize(("newest", "release"), [(1, "0.2.0"), (2, "0.3.0"), (3, "0.5.0"), (4, "0.6.0")])
+def test_an_older_release_is_refused_by_name(newest, release) -> None:
+    with pytest.raises(PeerFault, match=f"{release}, and the other end needs 0.7.0 or later: upgrade") as caught:
+        at_bob().receive(hello_of(ALICE, wire_versions=tuple(range(newest, 0, -1))))
+    assert caught.value.code == "release_too_old"
+
+
+def test_the_offered_first_version_is_never_accepted() -> None:
+    bob = at_bob()
+    bob.receive(hello_of(ALICE))
+    assert refusal_of(Accept(1).encode(), bob) == "unknown_wire_version"
 
 
 def test_a_changed_field_breaks_the_signature() -> None:

@@ -50,7 +50,7 @@ def start_network(validators=1, **parameters):
     members = tuple(replace(each, roles=("bank",)) if each.name == "BANK" else each for each in MEMBERS)
     genesis = replace(genesis_of(validators), rules=NEWEST_RULES, members=members)
     genesis = replace(genesis, parameters=replace(genesis.parameters, **parameters))
-    network = SmallNetwork(genesis, wire_versions=dict.fromkeys(range(4), 2), routing=Routing.COLLECTED)
+    network = SmallNetwork(genesis, routing=Routing.COLLECTED)
     network.peers[0].configure(InlineBudgetSet(SHARED_CORE_INLINE_US))
     network.found()
     return network

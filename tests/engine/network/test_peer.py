@@ -56,6 +56,7 @@ from tests.engine.network.small_network import (
 def network() -> SmallNetwork:
     network = SmallNetwork()
     network.found()
+    network.run(5_000)
     return network
 
 
@@ -70,7 +71,7 @@ def test_a_trade_is_final_everywhere_after_three_delays_and_then_all_is_quiet(ne
     began_ms = network.now_ms
     trade = network.transfer(5)
     network.submit(1, trade)
-    network.run(500)
+    network.run(5_000)
     assert network.settled() == {identifier(trade): b"\0\0\0\0"}
     [told_ms] = [at for at, _, message in network.heard if getattr(message, "ids", b"") == identifier(trade)]
     # One delay for the batch, three for proposal, notarise and finalise.

@@ -135,7 +135,7 @@ def test_a_node_that_missed_a_change_of_validators_needs_a_quorum_of_the_new_set
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(sized(1, full=3)))
 def test_no_read_misses_a_final_block_under_loss_partitions_and_restarts(seed):
-    network = founded(genesis_of(4, Parameters(epoch_blocks=4)), wire_versions=dict.fromkeys(range(4), 2))
+    network = founded(genesis_of(4, Parameters(epoch_blocks=4)), routing=None)
     generator, floors = random.Random(seed), []
     network.is_dropped = lambda *_: generator.random() < 0.03
     for request in range(300):

@@ -22,10 +22,9 @@ TIMEOUT_MS = Parameters().view_timeout_ms
 both_ways = pytest.mark.parametrize("routing", [Routing.COLLECTED, Routing.OVERLAPPING])
 
 
-def idle_network(validators=4, *, old=(), delay_ms=1, routing=None):
+def idle_network(validators=4, *, delay_ms=1, routing=None):
     genesis = genesis_of(validators, Parameters(block_interval_ms=1))
-    versions = {number: 2 for number in range(validators) if number not in old}
-    network = SmallNetwork(genesis, wire_versions=versions, delay_ms=delay_ms, routing=routing)
+    network = SmallNetwork(genesis, delay_ms=delay_ms, routing=routing)
     network.run(20 * delay_ms)
     network.found()
     network.run(5_000)
@@ -166,7 +165,7 @@ def test_every_mixture_of_choices_waits_for_no_timer_even_if_it_changes_within_a
 
 
 def test_many_validators_choose_by_the_distance_of_a_quorum_and_do_not_flap(monkeypatch):
-    network = SmallNetwork(genesis_of(MANY_VALIDATORS), wire_versions=dict.fromkeys(range(MANY_VALIDATORS), 2))
+    network = SmallNetwork(genesis_of(MANY_VALIDATORS), routing=None)
     peer = network.peers[0]
 
     def broadcasts_at(distances_ms, spare_cores=1):
@@ -215,23 +214,6 @@ def test_a_large_batch_is_streamed_by_its_maker():
     latency_ms(network, maker, 100)
     assert not kinds(overheard)["BatchForLeader"]
     assert [sender for sender, _, payload in overheard if payload[1] == 10] == [maker] * 3
-
-
-@pytest.mark.slow
-@both_ways
-@pytest.mark.parametrize("old", [(0,), (1, 2), (0, 1, 3)])
-def test_nodes_of_the_first_wire_version_take_part_and_slow_nobody_down(old, routing):
-    network = idle_network(old=old, routing=routing)
-    overheard = network.capture_traffic()
-    for trade in range(8):
-        assert latency_ms(network, trade % 3) <= 6
-        assert latency_ms(network, 3) <= 6
-        network.submit(0, network.transfer())  # One more block, so that the roles change.
-        network.run(2)
-        network.submit(1, network.transfer())
-        network.run(100)
-    assert not [payload for _, receiver, payload in overheard if receiver in old and payload[1] in (24, 25, 26)]
-    assert not network.ended
 
 
 @pytest.mark.quick_cases("1-overlapping")

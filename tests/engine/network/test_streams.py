@@ -24,7 +24,7 @@ def network(monkeypatch):
         return {STREAM: [(number + 1, "entry") for number in range(len(outcome))]} if len(outcome) else {}
 
     monkeypatch.setattr(type(MARKET), "streams", staticmethod(streams))
-    network = SmallNetwork(wire_versions=dict.fromkeys(range(4), 2))
+    network = SmallNetwork(routing=None)
     network.derived = []
     network.found()
     network.query(0, "current")

@@ -41,7 +41,7 @@ from tests.engine.network.small_network import (
 @pytest.fixture
 def network():
     genesis = replace(genesis_of(), rules=NEWEST_RULES)
-    network = SmallNetwork(genesis, wire_versions=dict.fromkeys(range(4), 2), routing=Routing.COLLECTED)
+    network = SmallNetwork(genesis, routing=Routing.COLLECTED)
     for peer in network.peers:
         peer.configure(InlineBudgetSet(SHARED_CORE_INLINE_US))
     network.found()

@@ -13,6 +13,7 @@ from p2pledger import Cluster
 from p2pledger.engine.consensus.engine import BlockBuilt, BuildBlock
 from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server import signer_watch
 from p2pledger.engine.server.observability.latencies import TimedKeypair
@@ -88,7 +89,7 @@ def test_an_admitted_transaction_settles_once_the_signer_is_back(genesis, fails_
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(sized(2, full=20)))
 def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
-    network, chance = FlakyNetwork(wire_versions=dict.fromkeys(range(4), 1 + seed % 2)), random.Random(seed)
+    network, chance = FlakyNetwork(routing=None if seed % 2 else Routing.ALL_TO_ALL), random.Random(seed)
     network.found()
     for _ in range(120):
         number = chance.randrange(4)
@@ -114,9 +115,9 @@ def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("wire_version", [1, 3])
-def test_a_validator_without_its_signer_delays_the_others_only_once(wire_version: int) -> None:
-    network = FlakyNetwork(wire_versions=dict.fromkeys(range(4), wire_version))
+@pytest.mark.parametrize("routing", [Routing.ALL_TO_ALL, None])
+def test_a_validator_without_its_signer_delays_the_others_only_once(routing) -> None:
+    network = FlakyNetwork(routing=routing)
     network.found()
     network.key(3).fails_in = 0
     for patience_ms in [3_000] * 4 + [400] * 8:

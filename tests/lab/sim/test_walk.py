@@ -170,11 +170,6 @@ def test_a_side_may_be_matched_in_the_block_that_locks_its_trade():
 
 
 @pytest.mark.slow
-def test_a_repair_gets_the_receipts_of_bundles_from_peers_of_wire_version_1():
-    assert not findings(draw_scenario(841_890))
-
-
-@pytest.mark.slow
 def test_a_peer_that_withholds_pruned_blocks_does_not_hide_the_gap(monkeypatch):
     # The seed reaches the gap only with the draws of rules version 9, and an upgrade to it.
     monkeypatch.setattr(walk, "NEWEST_RULES", 9)

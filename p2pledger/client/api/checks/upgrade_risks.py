@@ -18,6 +18,7 @@ import trio
 from p2pledger.client.api.client import Client
 from p2pledger.engine.rpc.connection import Endpoint, RequestFailed
 from p2pledger.engine.rpc.failover import Failover
+from p2pledger.engine.rpc.queries import request_error
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
 from p2pledger.primitives.text.display import escape_invisible
@@ -96,10 +97,7 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
     ]
     more = f" and {len(reasons) - _MAX_SHOWN_NODES} more" if reasons[_MAX_SHOWN_NODES:] else ""
     named = escape_invisible(", ".join(reasons[:_MAX_SHOWN_NODES])) + more
-    # An older node cannot report its peers. Clients that vote through it for rules which it runs must keep working.
-    own = releases.get(client.node.node_key) if client._trusts_node else None
-    is_trusted = own and own == NodeRelease.from_wire_version(client.node.wire_version) and own.rules >= version
-    weight = validators.total_weight - sum(seat.weight for seat in unfit if seat.key in releases or not is_trusted)
+    weight = validators.total_weight - sum(seat.weight for seat in unfit)
     if weight < validators.quorum:
         weights = f"the quorum is {validators.quorum} of {validators.total_weight}, and {weight} can run them"
         return [f"the ledger would halt under rules version {version}: {weights} ({named}); upgrade those nodes first"]
@@ -194,4 +192,6 @@ async def _fetch_releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeR
 
 async def _release_of(node: Failover) -> NodeRelease:
     answer = await node.query_connected_node(RELEASE_QUERY)
-    return NodeRelease.from_wire_version(node.node.wire_version) if answer.code else NodeRelease.decode(answer.result)
+    if answer.code:
+        raise request_error(RELEASE_QUERY, answer.code, answer.result)
+    return NodeRelease.decode(answer.result)

@@ -222,8 +222,6 @@ class StateSync:
         code = SignerFailed.code if isinstance(error, SignerFailed) else error.code  # The own signer is waited for.
         is_news, has_lied = source.code != code, isinstance(error, PeerFault)
         source.code, source.cause = code, str(error)[:300]
-        if error.code == "unknown_query":
-            source.first_height, source.cause = 1, "its program is too old to offer snapshots"
         source.is_given_up = has_lied or (isinstance(error, TimedOut) and bool(source.snapshots))
         if is_news:
             who = (("peer", source.name), ("key", (source.endpoint.node_key or b"").hex()))

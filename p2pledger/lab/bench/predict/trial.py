@@ -12,7 +12,6 @@ from typing import Final
 from p2pledger.client.access.consortium import BANK, Consortium
 from p2pledger.client.access.development import development_parameters
 from p2pledger.cluster.opening import AssetPlan, define_transactions, issue_transactions
-from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.placement import in_regions, names_of, placed
 from p2pledger.lab.bench.progress import Progress
@@ -41,7 +40,6 @@ class Setup:
     topology: Topology = field(default_factory=in_regions)
     parameters: Mapping[str, int] = field(default_factory=dict)
     seed: int = 1
-    wire_version: int = WIRE_VERSIONS[0]
 
     def links(self) -> Topology:
         return placed(self.topology, names_of(self.validators))
@@ -109,7 +107,6 @@ class Trial:
             seed=setup.seed,
             shared_cores=shared_cores,
             meter_ns=meter_ns,
-            wire_version=setup.wire_version,
         )
         self.network.validators[0].on_commit = on_commit
         self._progress = progress

@@ -53,7 +53,7 @@ async def test_the_first_query_after_a_stall_reports_it(autojump_clock: MockCloc
 async def test_an_idle_node_notices_a_hung_quorum(engine: str, degree: int, autojump_clock: MockClock) -> None:
     ring = frozenset(frozenset((number, (number + 1) % 6)) for number in range(6))
     genesis = genesis_of(6) if engine == "simplex" else chain_genesis(engine, 6, slot_ms=2_000)
-    network = SmallNetwork(genesis, degree=degree, edges=ring, wire_versions=dict.fromkeys(range(6), 2))
+    network = SmallNetwork(genesis, degree=degree, edges=ring, routing=None)
     network.run(10)
     monitor = Monitor(network.peers[0], ServerConfig(Path(), "v0", degree=degree), may_vote=True, least_height=0)
 

@@ -1,14 +1,11 @@
 """A new node starts from a peer's snapshot, over real sockets, and believes none of it."""
 
-import os
 import shutil
 import socket
 import sqlite3
-import sys
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +13,6 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.client.api.client import Client
 from p2pledger.engine.directory.config import PeerAddress, load_config, write_config
 from p2pledger.engine.rpc.connection import Endpoint, RequestFailed
 from p2pledger.engine.server.observability.journal import Journal
@@ -40,9 +36,8 @@ from tests.engine.server.aged_network import (
     trade,
 )
 from tests.engine.server.lying_node import flipped, lying
-from tests.engine.server.small_node import BANK_KEY, make_directory, node_key, open_books
+from tests.engine.server.small_node import node_key
 from tests.polling import await_until
-from tests.released.history import RELEASED, environment_of, source_of
 
 
 @pytest.mark.slow
@@ -222,23 +217,3 @@ async def test_an_older_archive_rebuilds_its_validator_set_proofs_on_request(tmp
         config = newcomer(tmp_path, address_of(validator))
         async with started(config):
             assert events(config, "state_synced")
-
-
-@pytest.mark.slow
-async def test_a_released_peer_is_reported_as_too_old_and_gives_blocks(tmp_path: Path) -> None:
-    peer = make_directory(tmp_path, GENESIS, FOUNDER)
-    old = {**os.environ, **environment_of(source_of(RELEASED[0], tmp_path / "old")), "P2PLEDGER_CORE": "reference"}
-    with trio.fail_after(120):
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(
-                partial(trio.run_process, [sys.executable, "-m", "p2pledger.server", peer.directory], env=old)
-            )
-            await await_until(lambda: (peer.directory / "node.log").exists() and events(peer, "listening"))
-            place = "127.0.0.1", events(peer, "listening")[0]["port"]
-            async with Client.connect(*place, GENESIS, BANK_KEY) as client:
-                await open_books(client, GENESIS)
-            config = newcomer(tmp_path, PeerAddress(node_key(FOUNDER).public_key.hex(), *place))
-            async with started(config) as node:
-                await await_until(lambda: node.chain_status().height, lambda height: height >= 3)
-            nursery.cancel_scope.cancel()
-    assert "too old" in events(config, "state_sync_fallback")[0]["sentence"]
