@@ -36,6 +36,7 @@ def test_a_repeated_instruction_names_the_first_and_its_status(run):
     assert f"instruction {first[:16]} is unmatched" in run(*enter, "--own-reference", "A-9").talk
     assert run("instruction", "cancel", "--by", "broker-1", "--instruction", "A-9").code == 0
     assert f"instruction {first[:16]} is cancelled" in run(*enter, "--own-reference", "A-9").talk
+    assert run(*enter, "--own-reference", "A-10").code == 0
     assert [run(*enter, "--reference", each).code for each in ("T-1", "T-1", "t-1", "7", "07")] == [0, 1, 0, 0, 0]
 
 
