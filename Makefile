@@ -7,7 +7,7 @@
 #   make test-full  the same with every test at its full size
 #   make test-changed  the slow tests of the folders that changed since a commit, by default HEAD   SINCE=origin/main
 #   make test-share  the slow and full-size tests of one CI run; by default this commit's   SHARE=3
-#   make test-docs  the commands of every page of the documentation  PYTEST_ARGS='-k netting'
+#   make test-docs  the commands of every page, also of the last release  PYTEST_ARGS='-k netting'
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
 #   make figures  rewrites the main tables of the performance page, in up to two hours   FIGURES_ARGS=--quick
@@ -125,7 +125,7 @@ test-share: $(TOOLS_STAMP)
 	$(BIN)/python -m pytest $(PARALLEL) --share=$(SHARE) -o faulthandler_timeout=900 $(PYTEST_ARGS)
 
 test-docs: $(TOOLS_STAMP)
-	P2PLEDGER_FULL_SIZE=1 $(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 tests/test_documented_commands.py $(PYTEST_ARGS)
+	P2PLEDGER_FULL_SIZE=1 $(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 tests/test_documented_commands.py tests/released/test_manual.py $(PYTEST_ARGS)
 
 docs: $(PIP_STAMP)
 	@$(PIP) --group docs

@@ -1,14 +1,11 @@
 """Earlier versions of this program, out of its own history."""
 
 import fcntl
-import json
-import lzma
 import os
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -32,11 +29,6 @@ RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 COMPILER = os.environ.get("CC", "gcc")
 QUICK_COMPILER = f"""sh -c 'exec {COMPILER} "$@" -O0 -g0' cc"""
 """Tests ask an earlier core for its answers, not for its speed. These flags come last, so they override its own."""
-
-
-def load_description(commit: str, part: str) -> Any:
-    """Return the recorded ``surface`` or ``responses`` of a release."""
-    return json.loads(lzma.decompress((RECORDED / commit / f"{part}.json.xz").read_bytes()))
 
 
 def source_of(commit: str, folder: Path) -> Path:

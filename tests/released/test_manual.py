@@ -1,0 +1,134 @@
+"""The runnable pages and the examples of the last release run on today's code, after its documented upgrade steps.
+
+They come from the Git history. ``make test-docs`` runs them all, and CI deals them into its shares.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.cluster.index_folder import folder_of
+from tests.documented_commands import Command, commands, run_all
+from tests.example_programs import assert_runs
+from tests.released.history import RELEASED, REPOSITORY, source_of
+from tests.released.surface.steps import upgrade_steps
+from tests.services.web.conftest import key_file, served
+
+pytestmark = [pytest.mark.slow, pytest.mark.full_size]
+RELEASE = RELEASED[-1]
+CLEAN_UP = Command(0, "trap 'p2pledger cluster down || true; kill $(jobs -p) || true' EXIT")
+"""A page that fails leaves no node running."""
+
+
+class Edit(NamedTuple):
+    """An upgrade step, as a user applies it to the files of the release."""
+
+    step: str
+    """Words from its row in the changelog or on the upgrade page."""
+    files: str
+    old: str
+    new: str
+
+
+OTHER_REGISTER = "that leaves out another register of its security"
+EDITS = (
+    Edit(
+        OTHER_REGISTER, "docs/market/contracts.md", "--by CCDC --per 1000000", "--by CCDC --per 1000000 --accept-risk"
+    ),
+    Edit(OTHER_REGISTER, "docs/market/corporate-actions.md", "--kind split", "--accept-risk --kind split"),
+    Edit(OTHER_REGISTER, "docs/market/overview.md", "--kind interest", "--accept-risk --kind interest"),
+    Edit(
+        "one wrong card could lock", "docs/start/brokers-and-customers.md", "set-policy ", "set-policy --accept-risk "
+    ),
+    Edit(
+        "`import` with discrepancies",
+        "docs/start/settlement-day.md",
+        "$ p2pledger import birch.csv --party Birch --own-side -d birch",
+        "$ p2pledger import birch.csv --party Birch --own-side -d birch || test $? = 1",
+    ),
+    Edit("Remove `strict_once=`", "docs/integrating/idempotency.md", ", strict_once=True", ""),
+    Edit("Remove `strict_once=`", "examples/service/payments_*.py", ", strict_once=True", ""),
+    Edit(
+        "`use_strict_once()`", "examples/node_in_asyncio.py", "        await node.ledger.client.use_strict_once()\n", ""
+    ),
+    Edit(
+        "A program that rebuilds an HTTP draft's body must add it",
+        "examples/service/pay.mjs",
+        "fee, [transfer]]);",
+        "fee, [transfer, stamp(file.subarray(file.indexOf(encode(transfer)) + encode(transfer).length))]]);\n"
+        "function stamp(bytes) { return [49, bytes.subarray(4, 20), bytes.readBigUInt64BE(21)]; }",
+    ),
+)
+
+
+def files_of_release(text, *paths):
+    """Return the release's files that contain this text; none without the history."""
+    command = ["git", "grep", "-l", "-F", text, RELEASE, "--", *paths]
+    found = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True) if shutil.which("git") else None
+    return [line.partition(":")[2] for line in found.stdout.splitlines()] if found else []
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    """The release's pages and examples, with the edits."""
+    root = source_of(RELEASE, tmp_path_factory.mktemp("release") / RELEASE)
+    version = re.search(r'__version__.* = "(.+)"', (root / "p2pledger/__init__.py").read_text("utf-8"))[1]
+    shutil.rmtree(root / "p2pledger")  # Nothing may import it by accident.
+    steps = " ".join(upgrade_steps(version))
+    for edit in EDITS:
+        assert edit.step in steps, "an edit needs a documented step"
+        for path in root.glob(edit.files):
+            text = path.read_text("utf-8")
+            assert edit.old in text, (path, edit)
+            path.write_text(text.replace(edit.old, edit.new), "utf-8")
+    return root
+
+
+def scripts_in(page: Path):
+    return [each.script for each in commands(page.read_text("utf-8"))] if page.exists() else []
+
+
+@pytest.mark.parametrize("name", files_of_release("<!-- runnable -->", "README.md", "docs/*.md", ":!docs/internals"))
+def test_a_page_runs(release, name, tmp_path):
+    page = (release / name).read_text("utf-8")
+    if scripts_in(release / name) == scripts_in(REPOSITORY / name):
+        pytest.skip("today's page has the same commands, and test_documented_commands.py runs them")
+    page = page.replace("127.0.0.1:17", "127.0.0.1:27")  # Today's page may run at the same time.
+    status, output = run_all([CLEAN_UP, *commands(page)], tmp_path)
+    assert status == 0, f"{name} ended with {status}:\n{output}"
+
+
+@pytest.mark.parametrize("name", files_of_release("p2pledger", ":(glob)examples/*.py"))
+def test_an_example_runs(release, name, tmp_path):
+    assert_runs(sys.executable, release / name, tmp_path / "folder", os.environ)
+
+
+def test_the_trade_against_ethereum_runs(release, tmp_path):
+    output = subprocess.check_output([sys.executable, release / "examples/ethereum/demo.py"], cwd=tmp_path, text=True)
+    assert output.splitlines() == ["the buyer got 50 bonds", "the seller got 5,012.50 tokens"]
+
+
+def test_the_services_pass_their_own_tests(release, tmp_path):
+    folder = shutil.copytree(release / "examples/service", tmp_path / "service")
+    done = subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=folder, capture_output=True, text=True)
+    assert "3 passed" in done.stdout, done.stdout
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
+def test_the_javascript_example_pays(release, tmp_path):
+    terms = re.search(r'\{\n  "network_id".*?\}', (release / "docs/integrating/http-api.md").read_text("utf-8"), re.S)[
+        0
+    ]
+    with sync.Cluster(1, seed=7, processes=False, index=True) as cluster, served(folder_of(cluster.directory)) as web:
+        (tmp_path / "terms.json").write_text(terms.replace("NETWORK_ID", cluster.genesis.network_id.hex()))
+        arguments = web.address.rstrip("/"), key_file(cluster, "broker-1"), "terms.json"
+        command = ["node", release / "examples/service/pay.mjs", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=90)
+    assert (done.stderr, done.stdout.splitlines()[-1:]) == ("", ["final ok"])
