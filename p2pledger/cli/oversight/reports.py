@@ -221,7 +221,6 @@ def transactions(
     from p2pledger.oversight.reports.transaction_supplement import (
         INDICATOR_COLUMNS,
         CompletedTrade,
-        Supplement,
         completed_report,
     )
     from p2pledger.primitives.market.instruments import is_valid_mic
@@ -234,9 +233,11 @@ def transactions(
         return
     own = None
     if supplement is not None:
+        from p2pledger.services.importing.supplement import read_supplement
+
         if not supplement.is_file():
             raise InvalidInput(f"there is no file {supplement}", code="no_file")
-        own = Supplement.read(decode_text(read_bounded(supplement), str(supplement)), str(supplement))
+        own = read_supplement(decode_text(read_bounded(supplement), str(supplement)), str(supplement))
     with (
         report.opened(first, last) as source,
         financing_test(report.directory, source.past.genesis.network_id) as is_financing,

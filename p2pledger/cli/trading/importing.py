@@ -51,11 +51,13 @@ def import_files(
         ),
     ] = "",
     encoding: Annotated[
-        str,
+        list[str] | None,
         typer.Option(
-            "--encoding", metavar="NAME", help="The encoding of CSV files that are not Unicode, such as gb18030."
+            "--encoding",
+            metavar="[FILE=]NAME",
+            help="The encoding of CSV files that are not Unicode, such as gb18030, or of one file; may be repeated.",
         ),
-    ] = "",
+    ] = None,
     ignore: Annotated[
         list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to ignore; may be repeated.")
     ] = None,
@@ -114,7 +116,7 @@ def import_files(
     \b
     Examples: p2pledger import --sample market.xlsx
               p2pledger import market.xlsx --dry-run
-              p2pledger import parties.csv trades.csv --encoding gb18030
+              p2pledger import parties.csv trades.csv --encoding trades.csv=gb18030
               p2pledger import blotter.xlsx --party broker-1 --dry-run --mapping blotter.toml
               p2pledger import corrected.xlsx --correct
     """
@@ -128,10 +130,15 @@ def import_files(
         return
     draft = mapping if mapping and dry_run and not show and not mapping.exists() else None
     format = importing.Format.load(mapping) if mapping and not draft else importing.Format()
+    pairs = [each.rpartition("=")[::2] for each in encoding or ()]
+    if len(encodings := dict(pairs)) < len(set(pairs)):
+        hint = "Name each file's own, as in --encoding trades.csv=gb18030"
+        raise InvalidInput("--encoding gives two encodings for the same files", hint=hint, code="usage")
     given = {
         "decimal": decimal,
         "dates": dates,
-        "encoding": encoding,
+        "encoding": encodings.pop("", ""),
+        "encodings": {**format.encodings, **encodings},
         "zone": zone,
         "hidden": hidden,
         "own_side": own_side,

@@ -17,7 +17,6 @@ Vyper declares no errors. In a source with ``raw_revert``, each signature in ``m
 
 from __future__ import annotations
 
-import codecs
 import json
 import os
 import re
@@ -40,6 +39,7 @@ from p2pledger.primitives.market.programs import MAX_FILE_BYTES
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
+from p2pledger.primitives.text.saved_text import choose_encoding
 
 VYPER_VERSION: Final = "0.4.3"
 COMPILER: Final = f"vyper {VYPER_VERSION}"
@@ -198,10 +198,9 @@ def source_location_text(name: str, source: bytes, line: int) -> str:
 
 def _normalise_source(source: bytes) -> bytes:
     """Return a file as UTF-8 with line feeds and no byte order mark, so that it compiles alike on every system."""
-    if source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        with suppress(UnicodeDecodeError):
-            source = source.decode("utf-16").encode()
-    return re.sub(rb"\r\n?", b"\n", source.removeprefix(codecs.BOM_UTF8))
+    with suppress(UnicodeDecodeError):  # The compiler reports it.
+        source = source.decode(choose_encoding(source)).encode()
+    return re.sub(rb"\r\n?", b"\n", source)
 
 
 @lru_cache(maxsize=16)

@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import cycle, islice
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.lab.bench.custom_workload import trades_of
@@ -34,8 +34,10 @@ from p2pledger.lab.load.trades import Instrument, Trade, TradeSource, World, gen
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, is_valid_isin, suggest_name
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
-from p2pledger.primitives.text.saved_tables import Line, Table
 from p2pledger.primitives.text.saved_text import decode_text
+
+if TYPE_CHECKING:
+    from p2pledger.services.importing.saved_tables import Line, Table
 
 BROKERS: Final = tuple(f"broker-{i + 1}" for i in range(16))
 CREDIT: Final = "credit"
@@ -144,6 +146,8 @@ WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] =
 
 def _from_file(path: Path, count: int) -> TradeSource:
     """Read the first ``count`` trades of a file. Raises InvalidInput with the line of any invalid one."""
+    from p2pledger.services.importing.saved_tables import Table  # It loads the whole importer.
+
     try:
         text = decode_text(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
     except OSError as error:

@@ -12,8 +12,9 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import Side, TimeInForce
 from p2pledger.primitives.text.prices import read_price
-from p2pledger.primitives.text.saved_tables import Line, Table, normalise_column_name
 from p2pledger.primitives.text.saved_text import decode_text
+from p2pledger.primitives.text.typed_text import normalise_column_name
+from p2pledger.services.importing.saved_tables import Line, Table
 
 _T = TypeVar("_T")
 Action = Literal["new", "cancel", "call", "uncross"]

@@ -25,7 +25,6 @@ from p2pledger.lab.load.trades import Instrument, Trade, TradeSource, World
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
-from p2pledger.primitives.text.saved_tables import Table
 from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.primitives.text.typed_text import normalise_characters
 
@@ -59,9 +58,11 @@ class Bar:
 def read_bars(folder: Path) -> Iterator[Bar]:
     """Yield all bars of the *.csv.gz and *.csv files of a folder, in the order of file names and lines.
 
-    The tables are read as people save them (``text/saved_tables.py``). InvalidInput names the file and line of
+    The tables are read as people save them (``importing/saved_tables.py``). InvalidInput names the file and line of
     anything that is no bar.
     """
+    from p2pledger.services.importing.saved_tables import Table  # It loads the whole importer.
+
     if not folder.is_dir():
         raise InvalidInput(f"there is no folder {folder}", hint="Give --trades the folder with the tape's files")
     files = tape_files(folder)

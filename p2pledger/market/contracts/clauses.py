@@ -11,7 +11,6 @@ wording. Each clause is one line, and users' text is quoted, so it cannot pose a
 
 from __future__ import annotations
 
-import codecs
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -33,6 +32,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.rates import rate_text
+from p2pledger.primitives.text.saved_text import choose_encoding
 
 _HEAD: Final = re.compile(
     r"p2pledger contract text\nTerms: ([0-9a-f]{64})\nDocument: (?:([0-9a-f]{64})|none)\nWording: ([1-9][0-9]{0,5})\n"
@@ -108,11 +108,11 @@ def render_terms(terms: Terms) -> str:
 
 
 def normalise_text(data: bytes) -> str:
-    """Decode a saved text: UTF-8, or UTF-16 with a byte-order mark. Raises UnicodeDecodeError.
+    """Decode a text that was saved in Unicode. Raises UnicodeDecodeError.
 
     The mark is dropped, every line end becomes LF, and the text ends with exactly one.
     """
-    text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+    text = data.decode(choose_encoding(data))
     return text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\n") + "\n"
 
 

@@ -1,4 +1,4 @@
-"""Completes a transaction report with the fields that only the firm knows, from a CSV file.
+"""Completes a transaction report with the fields that only the firm knows (``importing/supplement.py`` reads them).
 
 The column ``trade`` says which trades a row is for: all (empty), those in an ISIN or an asset, those with a reference,
 or the one with this field 2. In that order, later rows override earlier ones and the ledger's values.
@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, fields, make_dataclass, replace
-from datetime import date
+from dataclasses import dataclass, field, fields, make_dataclass
 from decimal import Decimal
 from itertools import tee
 from typing import Any, Final
@@ -18,37 +17,23 @@ from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.trades import Trade
 from p2pledger.oversight.reports.transaction_formats import (
-    DATES,
     DECIMALS,
     INDICATORS,
     MONEY_DECIMALS,
     NO_PRICE,
-    demand,
     is_person,
-    rounded,
     valid_number,
 )
 from p2pledger.oversight.reports.transaction_report import FIELDS, ReportedTrade, is_debt, is_listed, transaction_report
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.text.csv_writer import unescape_cell
-from p2pledger.primitives.text.dates import time_text
-from p2pledger.primitives.text.saved_tables import Table
-from p2pledger.primitives.text.typed_times import read_time
 
-_WRONG: Final = "this file is not a supplement to a transaction report"
-_NO_FIELDS: Final = ("", "trade", "comment", "comments", "note", "notes", "remark", "remarks")
 _ALWAYS_NEEDED: Final = frozenset({5, 6, 25, 29, 59, 65})
 _PERSONS: Final = (7, 12, 16, 21)
 """The fields that may name a natural person, whose names and date of birth must then be in the next fields."""
 _CURRENCY_OF: Final = {38: 39, 51: 52}
-_PRICES: Final = (33, 51)
-"""The numbers of the price fields.
-
-Prices often have three decimals, so in these fields 99.125 is not rejected as a possible thousands separator.
-"""
-_EXCLUDE: Final = 0
+EXCLUDE: Final = 0
 """The placeholder field number of the column ``exclude``, which is not an RTS 22 field."""
 _OF_LEDGER: Final = {
     int(found[1]): each.name for each in fields(ReportedTrade) if (found := re.match(r"f(\d+)_", each.name))
@@ -78,43 +63,6 @@ class Supplement:
     not_debt: set[str] = field(default_factory=set)
     places: Mapping[str, str] = field(default_factory=dict)
 
-    @classmethod
-    def read(cls, text: str, where: str) -> Supplement:
-        """Read a supplement. Raises InvalidInput ``bad_table``, naming the line and the column."""
-        table = Table(text, where, ("trade",), wrong=_WRONG, allows_empty=True, words=NO_PRICE)
-        numbers: dict[str, int] = {}
-        for name in table.header():
-            found = re.fullmatch(r"[fF]?([1-9][0-9]?)([_ ].*)?", name)
-            number = int(found[1]) if found else _EXCLUDE if name.lower() == "exclude" else -1
-            if name.lower() in _NO_FIELDS:
-                continue
-            if number in (-1, 2, 41, *numbers.values()) or number > len(FIELDS):
-                hint = "Name each field once, as f29 or 29. Fields 2 and 41 come from the ledger"
-                raise InvalidInput(
-                    _WRONG, where=where, why=f"it has a column {name[:60]!r}", hint=hint, code=table.code
-                )
-            numbers[name] = number
-        rows: dict[str, dict[int, str]] = {}
-        places, decimals = {}, [name for name, number in numbers.items() if number in DECIMALS]
-        amounts = [name for name in decimals if numbers[name] not in _PRICES]
-        for line in replace(table, columns=("trade", *numbers), decimals=decimals, doubtful=amounts):
-            key = unescape_cell(line.cells["trade"])
-            if key in rows:
-                raise table.line_error(line.number, f"{key[:60] or 'the row for all trades'} appears twice")
-            if re.fullmatch(r"\d[.,]\d+E\+\d+", key):
-                raise table.line_error(
-                    line.number, f"trade {key[:60]} was rounded by a spreadsheet", "Format it as text"
-                )
-            rows[key], places[key] = {}, f"{where}, line {line.number}"
-            for name, number in numbers.items():
-                if cell := unescape_cell(line.cells[name]):
-                    try:
-                        rows[key][number] = _standard(number, cell)
-                    except ValueError as error:
-                        why = f"column {name} is {cell[:60]!r}, and must be {error}"
-                        raise table.line_error(line.number, why) from None
-        return cls(rows, places=places)
-
     @property
     def unused(self) -> list[str]:
         """The keys of the rows that matched no trade, for example because it did not settle in the period."""
@@ -128,27 +76,6 @@ class Supplement:
         """Return the error about a row that does not fit the trades."""
         what = "the supplement does not match the trades"
         return InvalidInput(what, where=self.places.get(key, ""), why=why, hint=hint, code="bad_table")
-
-
-def _standard(number: int, cell: str) -> str:
-    """Normalise a CSV cell to the format of its RTS 22 field. Raises ValueError, stating the format, if invalid."""
-    if number in DECIMALS and cell not in NO_PRICE:
-        return f"{rounded(number, Decimal(cell)):f}"
-    if number == _EXCLUDE or number in INDICATORS:
-        number, cell = INDICATORS[0], cell.lower()
-    try:
-        if number in DATES and (found := re.fullmatch(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)", cell, re.ASCII)):
-            cell = date(*map(int, found.groups())).isoformat()  # Dates of birth may be before 1970.
-        elif number == 28 and not cell.isdecimal():
-            # The ledger's times end at milliseconds, and an offset from UTC leaves the fraction as it is.
-            parts = re.fullmatch(r"(.*:\d\d:\d\d)(\.\d{1,6})0*(\D.*)", cell, re.ASCII)
-            whole, fraction = (parts[1] + parts[3], parts[2]) if parts else (cell, "")
-            cell = time_text(read_time(whole)).replace("Z", f"{fraction}Z")
-    except ValueError as error:
-        raise ValueError(f"{demand(number, '')}: {str(error)[:200]}") from None
-    if words := demand(number, cell):
-        raise ValueError(words)
-    return cell
 
 
 def _resaved(key: str) -> str:
@@ -176,7 +103,7 @@ def completed_report(
             if key and key not in supplement.rows and _resaved(key) in spellings:
                 misspelt[_resaved(key)] = key
         given = supplement.values_for(*keys)
-        if given.get(_EXCLUDE) == "true":
+        if given.get(EXCLUDE) == "true":
             continue
         # Trades may share a reference, as a basket's deliveries do, and a value in which the ledger sees no difference.
         amounts = {30: trade.quantity, 33: trade.price, 35: trade.value}

@@ -1,8 +1,8 @@
 """Decodes user-edited text files. It is the only entry point for scenarios, manifests, tables, keys and proposals.
 
-The encoding is detected from a byte-order mark, or from the zero bytes of UTF-16; otherwise it is UTF-8. All line ends
-become ``\n``, and non-breaking spaces become plain ones. Legacy code pages cannot be distinguished, and a wrong guess
-could change a name, so such a file is refused with the line number and a hint.
+A file is Unicode unless the user names its encoding. Legacy code pages cannot be distinguished, and a wrong guess could
+change a name, so such a file is refused with the line number and a hint. All line ends become ``\n``, and non-breaking
+spaces become plain ones.
 
 The caller chooses the error class, so that bad configuration has its own exit code.
 """
@@ -19,13 +19,8 @@ from typing import Any, Final
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import parse_json, parse_toml, reject_duplicate_keys
 
-_BYTE_ORDER_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins with the mark of UTF-16, so it has to be asked first
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
+_MARKED_ENCODINGS: Final = ("utf-8-sig", "utf-16", "utf-32")
+"""The encodings that a byte-order mark announces."""
 _BINARY_FILE_SIGNATURES: Final = (
     (b"PK\3\4", "a workbook or an archive"),
     (b"\xd0\xcf\x11\xe0", "a workbook of an older Excel"),
@@ -37,48 +32,44 @@ _SPACE_TRANSLATION: Final = dict.fromkeys(map(ord, "\u00a0\u2007\u202f"), " ")
 """Non-breaking spaces, which web pages and word processors insert unnoticed."""
 _QUOTE_TRANSLATION: Final = str.maketrans("\u201c\u201d\u201e\u2018\u2019", '"""\'\'')
 _SYNTAX_CHARACTERS: Final = " \"'=,:[]{}.#"
-_SNIFF_BYTES: Final = 4_096
-"""The number of bytes that are examined to detect UTF-16 without a byte-order mark."""
 _SAVE_AS_UTF8_HINT: Final = "Save it again as UTF-8 text; a spreadsheet calls that 'CSV UTF-8'"
 _UNUSUAL_SPACE: Final = re.compile(f"[{''.join(map(chr, _SPACE_TRANSLATION))}]")
 
 
+def choose_encoding(beginning: bytes, named: str = "") -> str:
+    """Return the encoding of a byte-order mark, or else the named one, or else the file's form of Unicode.
+
+    Every reader of text files gets its encoding here. ``beginning`` has at least the file's first four bytes.
+    """
+    unicode = json.detect_encoding(beginning)
+    return named if named and unicode not in _MARKED_ENCODINGS else unicode
+
+
+def binary_format_of(beginning: bytes) -> str:
+    """Describe a file that users mistake for text, such as ``a PDF``. Return "" for any other."""
+    return next((what for signature, what in _BINARY_FILE_SIGNATURES if beginning.startswith(signature)), "")
+
+
 def decode_text(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None) -> str:
     """Decode a file's bytes. An error names the path ``where`` and the line."""
-    encoding, mark_bytes = detect_encoding(data, where, error=error, code=code)
-    data = data[mark_bytes:]
+    if what := binary_format_of(data):
+        raise error("this is not a text file", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8_HINT, code=code)
     try:
-        text = data.decode(encoding)
+        text = data.decode(choose_encoding(data))
     except UnicodeDecodeError as fault:
-        before = data[: fault.start].decode(encoding, "replace")
-        shown = data[fault.start : fault.start + 1].hex().upper()
+        place = _error_location(where, fault.object[: fault.start].decode(fault.encoding, "replace"))
         why = (
-            f"byte {shown} is not valid {encoding.upper()}: the file is in the code page of an older system, or damaged"
+            f"byte {fault.object[fault.start]:02X} is not valid {fault.encoding.upper()}: "
+            "the file is in the code page of an older system, or damaged"
         )
-        raise error(
-            "the text cannot be read", where=_error_location(where, before), why=why, hint=_SAVE_AS_UTF8_HINT, code=code
-        ) from None
+        raise error("the text cannot be read", where=place, why=why, hint=_SAVE_AS_UTF8_HINT, code=code) from None
     if not text.strip("\ufeff\0 \t\r\n"):
         raise error("the file is empty", where=where, hint="Save or fetch it again", code=code)
-    text = text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n").translate(_SPACE_TRANSLATION)
     if "\0" in text:
         why = "it contains a zero byte, so it is a binary file or is damaged"
         place = _error_location(where, text[: text.index("\0")])
         raise error("this is not a text file", where=place, why=why, hint=_SAVE_AS_UTF8_HINT, code=code)
-    return text
-
-
-def detect_encoding(
-    beginning: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None
-) -> tuple[str, int]:
-    """Return the encoding that a file's first 4 KiB show, and the length of its byte-order mark."""
-    for begins, what in _BINARY_FILE_SIGNATURES:
-        if beginning.startswith(begins):
-            raise error("this is not a text file", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8_HINT, code=code)
-    for mark, marked in _BYTE_ORDER_MARKS:
-        if beginning.startswith(mark):
-            return marked, len(mark)
-    return _utf16_without_mark(beginning[:_SNIFF_BYTES]) if b"\0" in beginning[:_SNIFF_BYTES] else "utf-8", 0
+    return normalise_spaces(text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n"))
 
 
 def normalise_spaces(text: str) -> str:
@@ -92,21 +83,13 @@ def _error_location(where: str, before: str) -> str:
     return f"{where}, line {lines}"
 
 
-def _utf16_without_mark(beginning: bytes) -> str:
-    """Detect UTF-16 without a byte-order mark. The position of the zero byte in Latin letters gives the byte order."""
-    even, odd, few = beginning[::2].count(0), beginning[1::2].count(0), len(beginning) // 8
-    if odd > max(few, 4 * even):
-        return "utf-16-le"
-    return "utf-16-be" if even > max(few, 4 * odd) else "utf-8"
-
-
 def diagnose_corruption(data: bytes) -> str:
     """Guess how a binary file, such as a proof, was corrupted in transit. Return "" if nothing shows it."""
     if not data:
         return "the file is empty"
     if data.isascii() and not re.search(rb"[\0-\x08\x0e-\x1f]", data):
         return "it is a text, and none was ever written there"
-    if data.startswith(tuple(mark for mark, _ in _BYTE_ORDER_MARKS[:1])) or data.count("\ufffd".encode()) > 2:
+    if data.startswith(codecs.BOM_UTF8) or data.count("\ufffd".encode()) > 2:
         return "an editor has saved it as a text, which changes bytes"
     if data.count(b"\n") > 2 and data.count(b"\n") == data.count(b"\r\n"):
         return "its line ends were changed, as a transfer in text mode does"

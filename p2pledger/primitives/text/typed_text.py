@@ -14,6 +14,7 @@ from unicodedata import normalize
 NoteCallback: TypeAlias = Callable[[str], None]
 """A callback that receives a note on how an ambiguous value was read."""
 
+_MAX_NAME_LENGTH: Final = 1_024
 _THOUSANDS_SEPARATORS: Final = {".": "[,' ]", ",": "[.' ]"}
 """The allowed thousands separators, by decimal separator."""
 _NUMBER_PATTERNS: Final = {
@@ -48,3 +49,10 @@ def normalise_number(text: str, point: str = ".") -> str:
     sign, plain, grouped, _, fraction = found.groups()
     whole = (plain or re.sub(r"\D", "", grouped or "")).lstrip("0") or "0"
     return f"{sign}{whole}{'.' if fraction else ''}{fraction or ''}"
+
+
+def normalise_column_name(name: str) -> str:
+    """Normalise a column's name by ignoring case, spaces and dashes. Return "" if it is too long."""
+    if len(name) > _MAX_NAME_LENGTH:
+        return ""
+    return "".join(letter for letter in normalise_characters(name).casefold() if letter.isalnum())

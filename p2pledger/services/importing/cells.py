@@ -17,11 +17,11 @@ from typing import Final, TypeAlias
 from p2pledger.client.api.preparing.zones import load_zone
 from p2pledger.primitives.text.csv_writer import unescape_cell
 from p2pledger.primitives.text.dates import NO_OFFSET, day_of_text, day_text
-from p2pledger.primitives.text.saved_tables import decimal_marks, normalise_number_cell
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_day, read_utc_offset
 from p2pledger.services.importing.columns import Column
 from p2pledger.services.importing.mapping import UNDECIDED, VALUES_OF, Format
+from p2pledger.services.importing.saved_tables import decimal_marks, normalise_number_cell
 from p2pledger.services.importing.vocabulary import (
     MINOR_UNITS,
     NO_UNIT,

@@ -70,6 +70,8 @@ def draft_mapping(report: Report, format: Format | None = None) -> str:
         *_section("scale", _pairs(format.scale)),
         *_section("skip", _pairs({header: list(values) for header, values in format.skip.items()})),
     ]
+    if format.encodings:
+        lines += _section("encodings", _pairs(format.encodings))
     for kind in dict.fromkeys((*format.values, *report.unknown)):
         lines += _section(f"values.{kind}", _draft_values(report, format, kind))
     return "\n".join(lines) + "\n"

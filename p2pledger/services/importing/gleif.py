@@ -21,7 +21,7 @@ from typing import Any, Final, NoReturn
 from xml.parsers.expat import ExpatError, ParserCreate
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.saved_text import detect_encoding
+from p2pledger.primitives.text.saved_text import choose_encoding
 
 _CHUNK: Final = 1 << 16
 _MAX_RECORD: Final = 1 << 22
@@ -130,11 +130,10 @@ def _chunks(path: Path) -> Iterator[str]:
                 raise ValueError("unpack it: only an archive with one file, deflated and not encrypted, is read")
             file = stack.enter_context(archive.open(members[0]))
         data = file.read(_CHUNK)
-        encoding, mark = detect_encoding(data, str(path), code="bad_gleif_file")
-        if (declared := _DECLARED.match(data)) is not None:
-            encoding = declared[1].decode()
+        declared = _DECLARED.match(data)
+        encoding = choose_encoding(data, declared[1].decode() if declared else "")
         try:
-            decoder, data = codecs.getincrementaldecoder(encoding)(), data[mark:]
+            decoder = codecs.getincrementaldecoder(encoding)()
         except LookupError:
             raise ValueError(f"there is no encoding {encoding}") from None
         while data:

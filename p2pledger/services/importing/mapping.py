@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -45,8 +44,9 @@ class Format:
     """Options that settle what the files leave ambiguous. Raises InvalidInput for an unknown value.
 
     ``decimal``: ``.`` or ``,``. ``dates``: ``dmy``, ``mdy`` or ``ymd``. ``encoding``: that of CSV files which are not
-    Unicode, such as ``gb18030``. ``ignore``: the names of columns and sheets to leave out. The other fields are the
-    keys of a mapping file (docs/integrating/import.md), which ``load`` reads.
+    Unicode, such as ``gb18030``. ``encodings``: that of single files, by their names or paths. ``ignore``: the names of
+    columns and sheets to leave out. The other fields are the keys of a mapping file (docs/integrating/import.md), which
+    ``load`` reads.
     """
 
     decimal: str = ""
@@ -76,6 +76,7 @@ class Format:
     check_amounts: bool = True
     own_side: bool = False
     cash_tolerance: str = ""
+    encodings: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     def __post_init__(self) -> None:
         if self.own_side and self.references == BY_CONTENT:
@@ -84,11 +85,12 @@ class Format:
             raise InvalidInput(f"{self.decimal!r} is not a decimal separator", hint="Give '.' or ','", code="usage")
         if self.dates not in ("", "dmy", "mdy", "ymd"):
             raise InvalidInput(f"{self.dates!r} is not a date order", hint="Give dmy, mdy or ymd", code="usage")
-        try:
-            "a".encode(codecs.lookup(self.encoding or "utf-8").name)
-        except (LookupError, ValueError):
-            hint = "For example gb18030, cp1252 or shift_jis"
-            raise InvalidInput(f"{self.encoding!r} is not a known encoding", hint=hint, code="usage") from None
+        for name in (self.encoding or "utf-8", *self.encodings.values()):
+            try:
+                "a".encode(name)
+            except (LookupError, ValueError):
+                hint = "For example gb18030, cp1252 or shift_jis"
+                raise InvalidInput(f"{name!r} is not a known encoding", hint=hint, code="usage") from None
         if self.zone:
             load_zone(self.zone)
         _require("hidden", filter(None, [self.hidden]), ["read", "skip"])
@@ -151,6 +153,7 @@ _TYPES: Final[Mapping[str, Any]] = {
     "price_per": int,
     "columns": dict[str, str],
     "defaults": dict[str, str],
+    "encodings": dict[str, str],
     "values": dict[str, dict[str, str]],
     "scale": dict[str, int],
 }

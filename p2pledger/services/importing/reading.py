@@ -8,18 +8,16 @@ unless the user ignores it. What only describes is left out, and the report name
 from __future__ import annotations
 
 import codecs
-import io
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from pathlib import Path
 from typing import Final, TypeAlias
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
-from p2pledger.primitives.text.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
-from p2pledger.primitives.text.saved_text import detect_encoding, normalise_spaces
+from p2pledger.primitives.text.saved_text import binary_format_of, choose_encoding, normalise_spaces
 from p2pledger.services.importing import xls, xlsx
 from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, StatedAmounts
 from p2pledger.services.importing.cells import Cell, plain_reference, text_in
@@ -29,6 +27,7 @@ from p2pledger.services.importing.mapping import UNDECIDED, Format
 from p2pledger.services.importing.proposals import Proposals
 from p2pledger.services.importing.quantities import Quotation, resolve_trade
 from p2pledger.services.importing.report import Problem, Sheet
+from p2pledger.services.importing.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
 from p2pledger.services.importing.staging import PAGE, BadCell, Progress, Staging, State
 from p2pledger.services.importing.table import Rows, TableReader, is_number
 from p2pledger.services.importing.vocabulary import CANCELLATIONS, FACE, SCALED, key_of
@@ -98,9 +97,10 @@ def _show_legs(amounts: StatedAmounts, format: Format) -> dict[str, str]:
 
 def stage(staging: Staging, files: Files, format: Format, progress: Progress) -> None:
     """Read all files. Raises InvalidInput if there are none, or if openpyxl is needed and missing."""
-    reader = _Reader(staging, format, progress)
-    for path in _paths(files):
-        reader.read(path)
+    reader, paths = _Reader(staging, format, progress), _paths(files)
+    own_encodings = _match_encodings(paths, format.encodings)
+    for path in paths:
+        reader.read(path, own_encodings.get(path, ""))
     reader.check_mapping()
 
 
@@ -123,6 +123,19 @@ def _paths(files: Files) -> list[Path]:
     return found
 
 
+def _match_encodings(paths: Sequence[Path], encodings: Mapping[str, str]) -> dict[Path, str]:
+    """Return the encodings of the files that are named, each by its path or its last part."""
+    found: dict[Path, str] = {}
+    for name, encoding in encodings.items():
+        matches = [path for path in paths if name == path.name or os.path.abspath(name) == os.path.abspath(path)]
+        if not matches:
+            raise InvalidInput(f"an encoding is given for {name!r}, which is not among the files", code="usage")
+        for path in matches:
+            if found.setdefault(path, encoding) != encoding:
+                raise InvalidInput("two encodings are given for this file", where=str(path), code="usage")
+    return found
+
+
 class _Reader:
     def __init__(self, staging: Staging, format: Format, progress: Progress) -> None:
         self._staging, self._format, self._progress = staging, format, progress
@@ -138,15 +151,15 @@ class _Reader:
             if lacks_mapped_column or self._has_mapped_table:
                 self._staging.problem(source, line, "", f"{cause}. {how}")
 
-    def read(self, path: Path) -> None:
+    def read(self, path: Path, own_encoding: str) -> None:
         source = self._staging.add_source(str(path))
         try:
             with path.open("rb") as file:
-                beginning = file.read(4_096)
-            if read_sheets := _WORKBOOK_READERS.get(beginning[:4]):
+                beginning = file.read(4)
+            if read_sheets := _WORKBOOK_READERS.get(beginning):
                 self._read_workbook(path, source, read_sheets(path, reads_struck=self._format.hidden == "read"))
             else:
-                self._read_csv(path, source, beginning)
+                self._read_csv(path, source, beginning, own_encoding)
         except OSError as error:
             self._staging.problem(source, 0, "", error.strerror or str(error))
         except ValueError as error:
@@ -179,18 +192,15 @@ class _Reader:
         if not has_table and staging.problem_count == problem_count:
             staging.problem(whole, 0, "", "the workbook has no table to read")
 
-    def _read_csv(self, path: Path, source: int, beginning: bytes) -> None:
-        try:
-            encoding, mark_bytes = detect_encoding(beginning, str(path))
-        except InvalidInput as error:
-            raise ValueError(f"{error.why}. Save it as xlsx without a password, or as CSV") from None
-        if (
-            self._format.encoding
-            and (encoding, mark_bytes) == ("utf-8", 0)
-            and not _is_utf8(path, self._format.encoding)
-        ):
-            encoding = self._format.encoding
-        lines = _lines(path, encoding, mark_bytes)
+    def _read_csv(self, path: Path, source: int, beginning: bytes, own_encoding: str) -> None:
+        if what := binary_format_of(beginning):
+            raise ValueError(f"it is {what}. Save it as xlsx without a password, or as CSV")
+        encoding = choose_encoding(beginning, own_encoding or self._format.encoding)
+        if not own_encoding and not codecs.lookup(encoding).name.startswith("utf") and _has_utf8_letters(path):
+            # An encoding for all files may not be meant for this one, and would change its names without an error.
+            options = f"--encoding {path.name}=utf-8 or {path.name}={encoding}"
+            raise ValueError(f"it could be {encoding} or UTF-8. Name its own encoding: {options}")
+        lines = _lines(path, encoding)
         first = list(islice(lines, MAX_HEADER_LINE))
         if not first:
             raise ValueError("the file is empty")
@@ -315,30 +325,29 @@ def _could_be(column: Column, cell: Cell) -> bool:
     return any(map(str.isdecimal, text)) if column.kind in ("number", "date") else bool(text)
 
 
-def _is_utf8(path: Path, other: str) -> bool:
-    """Return whether a file is UTF-8. Raises ValueError if the ``other`` encoding fits too, as for 茅台 in GB18030."""
-    with path.open("rb") as file:
+def _has_utf8_letters(path: Path) -> bool:
+    """Return whether a file is valid UTF-8 and not plain ASCII."""
+    with path.open(encoding="utf-8") as text:
         try:
-            widest = max(map(max, codecs.iterdecode(iter(lambda: file.read(65_536), b""), "utf-8")), default="")
+            return sum(not part.isascii() for part in iter(lambda: text.read(65_536), "")) > 0
         except UnicodeDecodeError:
             return False
-    if "\x80" <= widest < "\u0800" and len(widest.encode().decode(other, "ignore")) == 1:
-        raise ValueError(f"it could be {other} or UTF-8. Save it as 'CSV UTF-8', which marks the file")
-    return True
 
 
-def _lines(path: Path, encoding: str, mark_bytes: int) -> Iterator[str]:
+def _lines(path: Path, encoding: str) -> Iterator[str]:
     """Yield a file's lines, decoded and with normalised spaces.
 
     Raises ``BadRow`` at the first line that is too long or cannot be decoded.
     """
-    with path.open("rb") as file:
-        file.seek(mark_bytes)
-        with io.TextIOWrapper(file, encoding, errors="surrogateescape") as text:
+    shown = encoding.upper().removesuffix("-SIG")
+    hint = f"Name its encoding, such as --encoding {path.name}=gb18030 or cp1252, or save it as 'CSV UTF-8'"
+    with path.open(encoding=encoding, errors="surrogateescape") as text:
+        try:
             for number, line in enumerate(iter(lambda: text.readline(MAX_ROW_LENGTH + 1), ""), start=1):
                 if len(line) > MAX_ROW_LENGTH:
                     raise BadRow(number, f"a row has more than {MAX_ROW_LENGTH:,} characters")
                 if found := _UNDECODED.search(line):
-                    hint = "Name the file's encoding, such as --encoding gb18030 or cp1252, or save it as 'CSV UTF-8'"
-                    raise BadRow(number, f"byte {ord(found[0]) & 255:02X} is not valid {encoding.upper()} text. {hint}")
+                    raise BadRow(number, f"byte {ord(found[0]) & 255:02X} is not valid {shown} text. {hint}")
                 yield normalise_spaces(line.lstrip("\ufeff"))
+        except UnicodeError:  # Bytes below 128 cannot be escaped.
+            raise BadRow(0, f"it is not valid {shown} text, or is cut off. {hint}") from None

@@ -12,8 +12,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from p2pledger.primitives.text.currencies import ISO_CURRENCIES
-from p2pledger.primitives.text.saved_tables import normalise_column_name
-from p2pledger.primitives.text.typed_text import normalise_characters
+from p2pledger.primitives.text.typed_text import normalise_characters, normalise_column_name
 
 DESCRIBES: Final = "describes"
 """The meaning of a column that can change no amount, date or owner."""

@@ -39,7 +39,7 @@ from p2pledger.primitives.responses.directory import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL, schema_of
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
-from p2pledger.primitives.text.saved_tables import normalise_column_name
+from p2pledger.primitives.text.typed_text import normalise_column_name
 from p2pledger.services.web.chain import OperationLine, operation_lines
 from p2pledger.services.web.draft_store import Waiting
 from p2pledger.services.web.guests import guest_party

@@ -12,9 +12,10 @@ import pytest
 from p2pledger.cli.shared.report_options import opened
 from p2pledger.oversight.reports.trades import Trade, trades
 from p2pledger.oversight.reports.transaction_report import transaction_report
-from p2pledger.oversight.reports.transaction_supplement import Supplement, completed_report
+from p2pledger.oversight.reports.transaction_supplement import completed_report
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, is_valid_isin
+from p2pledger.services.importing.supplement import read_supplement
 from tests.oversight.reports.conftest import BOND, LEI, SHARE, Market
 
 pytestmark = pytest.mark.usefixtures("no_decimal_context")
@@ -59,7 +60,7 @@ CELLS = {
 
 
 def read(number: int, cell: str) -> str:
-    return Supplement.read(f'trade,f{number},Comment\n,"{cell}",=checked\n', "firm.csv").rows[""][number]
+    return read_supplement(f'trade,f{number},Comment\n,"{cell}",=checked\n', "firm.csv").rows[""][number]
 
 
 def test_each_field_takes_its_format_and_refuses_others_by_name() -> None:
@@ -90,10 +91,10 @@ def test_a_cell_is_rounded_or_converted_as_the_regulation_says(number: int, cell
 
 def test_a_point_that_may_separate_thousands_is_refused() -> None:
     with pytest.raises(InvalidInput, match=r"1\.500 is ambiguous"):
-        Supplement.read("trade;f30\nB-1;1.500", "firm.csv")
+        read_supplement("trade;f30\nB-1;1.500", "firm.csv")
     for text, quantity in ("trade;f30;f33\nB-1;1.500;99,5", "1500"), ("trade,f30\nB-1,1.500", "1.5"):
-        assert Supplement.read(text, "firm.csv").rows["B-1"][30] == quantity
-    assert Supplement.read("trade;f33\nB-1;99.125", "firm.csv").rows["B-1"][33] == "99.125", "as a bond's price is"
+        assert read_supplement(text, "firm.csv").rows["B-1"][30] == quantity
+    assert read_supplement("trade;f33\nB-1;99.125", "firm.csv").rows["B-1"][33] == "99.125", "as a bond's price is"
 
 
 def test_indicators_are_plain_in_csv_and_a_date_is_no_trading_time(market: Market, tmp_path: Path) -> None:
@@ -132,7 +133,7 @@ class Desk:
         [self.trade] = [each for each in trades(source.past, source.read) if each.reference == "B-1"]
 
     def completed(self, text: str, *settled: Trade) -> list:
-        supplement = Supplement.read(text, "firm.csv")
+        supplement = read_supplement(text, "firm.csv")
         return list(completed_report(self.read, settled or [self.trade], supplement, party=b"", mics={}))
 
 

@@ -10,8 +10,8 @@ import xlwt
 from openpyxl import Workbook
 from openpyxl.styles import Font
 
-from p2pledger.primitives.text.saved_tables import Table
 from p2pledger.services.importing import Format, read_rows
+from p2pledger.services.importing.saved_tables import Table
 from tests.services.importing.files import problems, read, with_part
 
 HEADER = ["Trade ID", "Trade Date", "Settlement Date", "Seller", "Buyer", "ISIN", "Qty", "Net Amount (EUR)"]

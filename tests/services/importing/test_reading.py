@@ -13,9 +13,10 @@ from openpyxl import Workbook
 from openpyxl.xml.constants import SHARED_STRINGS, SHEET_MAIN_NS
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.services.importing import read_rows, write_sample, write_template
+from p2pledger.services.importing import Format, read_rows, write_sample, write_template
 from p2pledger.services.importing.workbook import make_cell
 from p2pledger.services.importing.xlsx import sheets
+from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.files import problems, read, rewritten
 
 HEADER = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
@@ -62,7 +63,7 @@ ONE_ROW = SEMICOLONS.rsplit("T-2", 1)[0]
         (ONE_ROW.replace("1234.5", "1.234"), "1.234 may mean 1.234 or 1234", {"decimal": ","}, {"amount": "1234"}),
         (ONE_ROW.replace("1234.5", "1,234"), "1,234 may mean 1234 or 1.234", {"decimal": ","}, {"amount": "1.234"}),
         (dates("%d/%m/%Y", ONE_ROW), "01/02/2026 may mean 2026-02-01 or 2026-01-02", {"dates": "dmy"}, {}),
-        (ONE_ROW.encode("gb18030"), "--encoding gb18030", {"encoding": "gb18030"}, {}),
+        (ONE_ROW.encode("gb18030"), ".csv=gb18030", {"encoding": "gb18030"}, {}),
         (ONE_ROW.replace("\n", ";Haircut\n"), "trades have no such column", {"ignore": ["haircut"]}, {}),
     ],
     ids=["point", "comma", "date", "encoding", "column"],
@@ -196,8 +197,8 @@ def test_an_old_workbook_in_a_folder_is_not_passed_over(tmp_path: Path) -> None:
 def test_gb18030_that_is_also_utf8_and_a_soft_hyphen_are_refused(tmp_path: Path) -> None:
     text = "instrument,register,name\nXS9900000019,CSDC,茅台"
     assert "gb18030 or UTF-8" in problems(read(tmp_path, text.encode("gb18030"), encoding="gb18030"))[0][2]
-    assert read(tmp_path, text, encoding="gb18030")[0][1]["name"] == "茅台"
-    assert read(tmp_path, text.replace("茅台", "Föhre"), encoding="cp1252")[0][1]["name"] == "Föhre"
+    assert "cp1252 or UTF-8" in problems(read(tmp_path, text.replace("茅台", "Föhre"), encoding="cp1252"))[0][2]
+    assert read(tmp_path, text.encode("utf-8-sig"), encoding="gb18030")[0][1]["name"] == "茅台"
     assert "U+00AD" in problems(read(tmp_path, PLAIN.replace("T-1", "T-\xad1")))[0][2]
 
 
@@ -239,3 +240,29 @@ def test_both_samples_have_the_same_rows_and_templates_have_none(tmp_path: Path)
     rows = list(read_rows(tmp_path / "sample"))
     assert rows == list(read_rows(tmp_path / "sample.xlsx"))
     assert len(rows) == 20 + 5 + 120 + 20
+
+
+def test_each_file_can_name_its_own_encoding(tmp_path: Path, p2pledger) -> None:
+    files = {"a.csv": ("茅台", "gb18030"), "b.csv": ("Föhre", "cp1252"), "c.csv": ("Ёлка", "utf-8")}
+    for file, (name, encoding) in files.items():
+        number = ("19", "27", "35")["abc".index(file[0])]
+        (tmp_path / file).write_text(f"instrument,register,name\nXS99000000{number},CSDC,{name}\n", encoding=encoding)
+    format = Format(encoding="cp1252", encodings={"a.csv": "gb18030", str(tmp_path / "c.csv"): "utf-8"})
+    assert [cells["name"] for _, cells in read_rows(tmp_path, format)] == ["茅台", "Föhre", "Ёлка"]
+
+    def show(*encodings: str):
+        return p2pledger("import", tmp_path, "--show", *(f"--encoding={each}" for each in encodings))
+
+    shown = show("a.csv=gb18030", "b.csv=cp1252").data
+    assert all(name in shown for name, _ in files.values())
+    for encodings, cause in (
+        (["gb18030", "cp1252"], "two encodings for the same files"),
+        (["a.csv=gbk", f"{tmp_path / 'a.csv'}=big5"], "two encodings are given for this file"),
+        (["d.csv=cp1252"], "'d.csv', which is not among the files"),
+        (["a.csv=zlib"], "'zlib' is not a known encoding"),
+    ):
+        assert cause in show(*encodings).talk
+
+
+def test_a_cut_utf16_file_is_refused_with_a_remedy(tmp_path: Path) -> None:
+    assert "is cut off. Name its encoding" in problems(read(tmp_path, PLAIN.encode("utf-16")[:-1]))[0][2]

@@ -20,8 +20,8 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.parsers import MAX_NAME_LENGTH, CsvRows
-from p2pledger.primitives.text.typed_text import normalise_characters, normalise_number
+from p2pledger.primitives.text.parsers import CsvRows
+from p2pledger.primitives.text.typed_text import normalise_column_name, normalise_number
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
 MAX_HEADER_LINE: Final = 50
@@ -230,13 +230,6 @@ def _is_number(cell: str, point: str, *, is_whole: bool) -> bool:
     except ValueError:
         return False
     return not is_whole or not number.partition(".")[2].strip("0")
-
-
-def normalise_column_name(name: str) -> str:
-    """Normalise a column's name by ignoring case, spaces and dashes. Return "" if it is too long."""
-    if len(name) > MAX_NAME_LENGTH:
-        return ""
-    return "".join(letter for letter in normalise_characters(name).casefold() if letter.isalnum())
 
 
 def _split_cells(line: str, separator: str) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.saved_tables import Table
+from p2pledger.services.importing.saved_tables import Table
 
 ROWS = [("DE0005140008", "11.885", "3777"), ("DE0005140016", "1234.5", "871")]
 PLAIN = "Isin,Name,MaxPrice,Volume\nDE0005140008,Bank,11.885,3777\nDE0005140016,Bond,1234.5,871\n"
