@@ -70,8 +70,8 @@ async def test_unfunded_coupons_are_owed_until_their_parties_end_them(p2pledger:
         cluster.advance(timedelta(milliseconds=(day + 33) * DAY_MS + 60_000 - time.time_ns() // 1_000_000))
         debt, claim = await owed("200000.00", "900000.00")
 
-        assert "900,000.00" in await run_alone("broker-6", "obligations broker-6")
-        assert "broker-6 owes broker-1 900,000.00" in await run_alone("broker-6", "tasks broker-6")
+        assert "900,000.00" in await run_alone("broker-6", "market obligation list broker-6")
+        assert "broker-6 owes broker-1 900,000.00" in await run_alone("broker-6", "party tasks broker-6")
         statement = f"statement broker-1 --from {day_text(day)}"
         assert "open obligations at the close" in await run(statement)
         listed = json.loads(await run(statement, "--json"))["obligations"]

@@ -23,7 +23,7 @@ async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
         parked = await trio.to_thread.run_sync(
             p2pledger, "party", "parked", "broker-1", "-d", tmp_path / "net", "--json"
         )
-    assert (check["ok"], check["warning"], check["found"]) == (True, version < NEWEST_RULES, f"node version {version}")
+    assert (check["ok"], check["warning"], check["found"]) == (True, version < NEWEST_RULES, f"version {version}")
     assert check["missing"] == [gate.description for gate in Gate if gate.since > version]
     own = RISKS_OF_ONE_VERSION.get(version, ())
     of_drafts = UNSTAMPED_DRAFT_RISKS if version < 10 else ()
