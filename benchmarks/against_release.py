@@ -1,11 +1,11 @@
 """Compares this checkout's nodes with those of releases or other source trees, in alternating rounds.
 
     python benchmarks/against_release.py --cometbft --out comparison
-    python benchmarks/against_release.py --rows latency --rates 100 500 2000 --release ee852d0a ../other-checkout
+    python benchmarks/against_release.py --rows latency --rates 100 500 2000 --release fe8463c5 ../other-checkout
     python benchmarks/against_release.py --rows hold --hold 7200 --rounds 1 --alone
     python benchmarks/against_release.py --rows market --market 2000 --search --rounds 1
-    python benchmarks/against_release.py --rows retries --release c7905d87 --rounds 1
-    python benchmarks/against_release.py --rows broadcast --release 8f7fdf91 --own-generator
+    python benchmarks/against_release.py --rows retries --rounds 1
+    python benchmarks/against_release.py --rows broadcast
 
 This checkout's load generator drives every side. A side has its own nodes, its newest rules version, and the default
 parameters of its local clusters. There are four validators, unless a row says otherwise. The first four rows run by
@@ -161,22 +161,16 @@ def run_in(
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """A source tree whose nodes are measured. ``parameters`` are its defaults that differ from this checkout's.
-
-    Without ``rules``, it runs its own load generator.
-    """
+    """A source tree whose nodes are measured. ``parameters`` are its defaults that differ from this checkout's."""
 
     source: Path
-    rules: int | None
+    rules: int
     parameters: Mapping[str, int]
 
     def run(self, plan: Mapping[str, Any], kind: str = "settling", **options: Any) -> dict[str, Any]:
         plan = {**plan, "parameters": {**self.parameters, **plan["parameters"]}}
-        if self.rules is None:
-            run = run_in(self.source, plan, kind=kind, **options)
-        else:
-            worker = str(REPOSITORY / "benchmarks" / "side_worker.py")
-            run = run_in(REPOSITORY, plan, worker, str(self.source), str(self.rules), kind=kind, **options)
+        worker = str(REPOSITORY / "benchmarks" / "side_worker.py")
+        run = run_in(REPOSITORY, plan, worker, str(self.source), str(self.rules), kind=kind, **options)
         say(f"        {describe_run(run)}")
         return run
 
@@ -185,7 +179,7 @@ def side_of(source: Path) -> Side:
     """Ask a source tree for its rules version and default parameters."""
     answer = subprocess.run(python_in(source, "-c", _DEFAULTS_PROGRAM), stdout=subprocess.PIPE)
     if answer.returncode:
-        raise P2PLedgerError(f"{source} does not report its defaults", hint="Before 0.4.0, add --own-generator")
+        raise P2PLedgerError(f"{source} does not report its defaults", hint="Use release 0.7.0 or later")
     rules, theirs = json.loads(answer.stdout)
     ours = asdict(development_parameters("consortium", "simplex", 4))
     return Side(source, rules, {name: value for name, value in theirs.items() if value != ours.get(name)})
@@ -440,13 +434,12 @@ def compare(options: argparse.Namespace) -> int:
     sources = {ours: source_of(options.ours) if options.ours else REPOSITORY}
     sources |= {options.name or release: source_of(release) for release in options.release}
     software = {name: core_of(source) for name, source in sources.items()}
-    sides = {name: Side(path, None, {}) if options.own_generator else side_of(path) for name, path in sources.items()}
+    sides = {name: side_of(path) for name, path in sources.items()}
     intervals_ms = {}
     for name, side in sides.items():
-        if side.rules is not None:
-            plan = Plan(parameters={**side.parameters, **plan_of(options, 0)["parameters"]})
-            intervals_ms[name] = plan.cluster_parameters().block_interval_ms
-            say(f"{name}: rules version {side.rules}, block interval {intervals_ms[name]} ms")
+        plan = Plan(parameters={**side.parameters, **plan_of(options, 0)["parameters"]})
+        intervals_ms[name] = plan.cluster_parameters().block_interval_ms
+        say(f"{name}: rules version {side.rules}, block interval {intervals_ms[name]} ms")
     if options.cometbft is not None:
         options.cometbft, software[PEER] = peer_cometbft.programs_in(options.cometbft)
     options.out.mkdir(parents=True, exist_ok=True)
@@ -497,7 +490,6 @@ def main() -> int:
     add("--name", help="of a single release in the table and the plot")
     add("--ours", metavar="RELEASE", help="a commit or folder whose nodes replace this checkout's")
     add("--alone", dest="release", action="store_const", const=[], help="run no release")
-    add("--own-generator", action="store_true", help="each side runs its own generator, as those before 0.4.0 must")
     add("--cometbft", nargs="?", const="", metavar="DIR", help="run tuned CometBFT too; DIR has its built programs")
     add("--rows", nargs="+", choices=(*ROWS, *NAMED_ROWS), default=ROWS)
     add("--rounds", type=int, default=3)
@@ -526,8 +518,6 @@ def main() -> int:
         parser.error("--rounds must be positive, and the systems need different names")
     if not all(re.fullmatch(r"dead|line:[1-9][0-9]{0,4}", fault) for fault in options.faults):
         parser.error("a fault is dead or line:MS")
-    if options.own_generator and {"pretrade", "hold", "faulty"} & set(options.rows):
-        parser.error("--own-generator needs --rows without pretrade, hold and faulty")
     try:
         for rates, seconds in (
             ([*options.rates, *options.broadcast, options.light], options.seconds),

@@ -1,6 +1,6 @@
 """The latency and the processor time of the FIX gateway and the web process, beside a release.
 
-    python benchmarks/bench_interfaces.py [--release 8f7fdf91] [--rounds 3]
+    python benchmarks/bench_interfaces.py [--release fe8463c5] [--rounds 3]
 
 One validator with an index serves both. Single messages alternate with the same business signed beforehand and sent by
 the native protocol. Under load, a FIX session sends its orders without waiting, and 32 HTTP connections each post one
@@ -196,7 +196,7 @@ def compare(release: str, rounds: int) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--release", default="8f7fdf91", help="a commit, or a source folder with its built core")
+    parser.add_argument("--release", default="fe8463c5", help="a commit, or a source folder with its built core")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--once", action="store_true", help="measure the imported package, and print JSON")
     options = parser.parse_args()

@@ -16,7 +16,7 @@ latency of a plain trade. Each starts on an idle network.
 ``own-sides`` has both firms instruct each trade, on the ledger and on PostgreSQL (``own_sides.py``).
 ``import`` is the command ``import --own-side`` with one broker's file, beside four validators and an index.
 
-The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
+The systems alternate, and a figure is the median of the rounds.
 """
 
 from __future__ import annotations
@@ -51,8 +51,6 @@ from p2pledger.primitives.policies import Policy
 ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu", "real-time", "own-sides", "import")
 _OWN_SIDES: Final = {"own sides, one validator": 1, "own sides, four validators": 4}
 _OF_RELEASE: Final = ", the release"
-_TARGETS: Final = {"trade": 1.25, "own sides, one validator": 2.5, "own sides, four validators": 2}
-"""The multiples of release 0.6.0."""
 _EACH_COMMITTED: Final = "own sides, PostgreSQL, one a commit"
 _IN_BATCHES: Final = f"own sides, PostgreSQL, {2 * TRADES_PER_COMMIT} a commit"
 _RIVALS: Final = {"own sides, one validator": _IN_BATCHES, "own sides, four validators": _EACH_COMMITTED}
@@ -223,9 +221,9 @@ def compare_rates(options: argparse.Namespace) -> None:
         ratio = f"{median(found) / median(rates[name + _OF_RELEASE]):.2f}" if name in compared else ""
         each = " ".join(f"{rate:,.0f}" for rate in found)
         to_rival = f"{median(found) / median(rates[_RIVALS[name]]):.2f}" if name in _RIVALS else ""
-        rows.append((name, f"{median(found):,.0f}", each, ratio, str(_TARGETS.get(name, "")), to_rival))
+        rows.append((name, f"{median(found):,.0f}", each, ratio, to_rival))
     if rows:
-        print(table(("", "trades/s", "in each round", "times the release", "target", "times PostgreSQL"), rows))
+        print(table(("", "trades/s", "in each round", "times the release", "times PostgreSQL"), rows))
 
 
 def compare_imports(release: Path, sides: int, rounds: int) -> None:
@@ -247,7 +245,7 @@ def compare_imports(release: Path, sides: int, rounds: int) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--release", default="451179b2", help="a commit, or a source folder with its built core")
+    parser.add_argument("--release", default="fe8463c5", help="a commit, or a source folder with its built core")
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS[:3])
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=10.0, help="of each run")

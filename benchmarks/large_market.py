@@ -92,8 +92,7 @@ def _copy_pairs(
             names = {b"0": identifier(number, count), b"1": identifier(number + 1, count)}
             for table, key, value in templates:
                 branch.put(table, key % names, value % names)
-        if hasattr(branch, "pack_trades"):  # Release 0.6.0 has no records.
-            branch.pack_trades(version)
+        branch.pack_trades(version)
         version = branch.commit()
     return version
 

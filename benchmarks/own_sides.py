@@ -117,16 +117,7 @@ async def _enter(ledger: p2pledger.Ledger, trades: Sequence[tuple[int, str, str,
         for number, seller, buyer, cents in trades
         for by in (seller, buyer)
     ]
-    if hasattr(ledger, "enter_sides"):
-        return await ledger.enter_sides(rows, security=_BOND, quantity=1, money=_CASH, **shared)
-    for row in rows:
-        seller, buyer = row.pop("seller"), row.pop("buyer")
-        row["counterparty"] = buyer if row["by"] == seller else seller
-        row["legs"] = [
-            {"giver": seller, "taker": buyer, "asset": _BOND, "amount": 1},
-            {"giver": buyer, "taker": seller, "asset": _CASH, "amount": row.pop("amount")},
-        ]
-    return await ledger.each_of([("instruct", row | shared) for row in rows])
+    return await ledger.enter_sides(rows, security=_BOND, quantity=1, money=_CASH, **shared)
 
 
 async def _cash_balances(cluster: p2pledger.Cluster, client: p2pledger.Client) -> Counter[str]:

@@ -4,7 +4,7 @@ The real rules and the real page store run in this process, with a node's rule f
 and signatures are not checked. Each side is in a customer's sub-account, and follows the other side by one block.
 
 The retained trades are executed, so they have their index entries. The duplicate window is filled with the identifiers
-of earlier trades. The module also runs under release 0.6.0, for comparison.
+of earlier trades.
 """
 
 from __future__ import annotations
@@ -26,11 +26,9 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.state_size import memory_bytes
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.state_store import StateStore
-from p2pledger.market.conditions import retired
-from p2pledger.market.conditions.retired import RetiredIds
+from p2pledger.market.conditions.retired import MAX_RETIRED_ENTRIES, RetiredIds
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
-from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
@@ -58,8 +56,8 @@ from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 MIB = 2**20
 _MONDAY, _RETENTION_DAYS, _BLOCK_MS, _BLOCK_TRADES, _CHECKPOINT_BLOCKS = 20_514, 2, 20, 250, 2_000
 _ALL_CACHED_BYTES = 2**34
-_IDS_PER_PAGE = round(0.7 * getattr(retired, "MAX_RETIRED_ENTRIES", MAX_ENTRIES))
-"""Pages that split in half are 70 % full on average. Release 0.6.0 has one limit for all kinds."""
+_IDS_PER_PAGE = round(0.7 * MAX_RETIRED_ENTRIES)
+"""Pages that split in half are 70 % full on average."""
 _ROLES = {"csd": ("bank", "depository", "issuer", "operator")} | {f"broker-{each}": ("broker",) for each in range(16)}
 _KEYS = {genesis_account_id(name): Keypair.from_seed(sha256(name.encode()).digest()) for name in _ROLES}
 _CSD, *_BROKERS = _KEYS

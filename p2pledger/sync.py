@@ -337,11 +337,6 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
         return [self._inner.client]
 
     @property
-    def ledger(self) -> api.Ledger:
-        """The former name of ``inner``."""
-        return self.inner
-
-    @property
     def client(self) -> Client:
         """The low-level client."""
         return self._view(Client, lambda ledger: ledger.client)

@@ -163,7 +163,7 @@ class Node(ABC):
         Its clock starts with the given skew, and it runs the tasks that are left of the period ``skipped_ms``. A closed
         node is reopened. It keeps its port if that is free, as does any node with ``keeps_port``.
         """
-        # Nodes of earlier releases cannot start closed. A clock that is to be ahead can be set after the start.
+        # A clock that is to be ahead can be set after the start.
         waits = self.is_closed or keeps_port or skew_ms < 0
         if not self.is_closed:
             await self._start(waits)

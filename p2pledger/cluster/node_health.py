@@ -46,7 +46,7 @@ async def healths_of(directory: Path) -> dict[str, Health | None]:
             async with remote.connect(node=name) as client:
                 try:
                     states[name] = await health_of(client)
-                except RequestFailed:  # a node of an earlier version
+                except RequestFailed:  # It repairs its store, or the reader is a guest.
                     del states[name]
 
     if is_institution(directory):

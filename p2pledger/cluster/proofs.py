@@ -81,7 +81,7 @@ async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[Valid
     except RequestFailed as error:
         raise InvalidInput(
             f"the proof needs the validator set of epoch {epoch}",
-            why="the node's release is too old to prove it" if error.code == "unknown_query" else error.what,
+            why=error.what,
             hint="Name a certificate of this epoch: p2pledger proof certificate writes one from a node's store",
             code="no_turns",
         ) from None

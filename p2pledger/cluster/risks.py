@@ -84,10 +84,9 @@ async def _warn_of_orphaned_registers(
 ) -> None:
     expelled = {change.member for change in changes if isinstance(change, to.ExpelMember)}
     expelled -= {change.member for change in changes if isinstance(change, to.NameSuccessor)}
-    with suppress(RequestFailed):  # a node of an earlier version
-        for keeper in (await client.readers()).statement.keepers:
-            if keeper.account in expelled:
-                warn(f"{keeper.name} keeps a register, which nobody can serve until name_successor hands it on")
+    for keeper in (await client.readers()).statement.keepers:
+        if keeper.account in expelled:
+            warn(f"{keeper.name} keeps a register, which nobody can serve until name_successor hands it on")
 
 
 def seats_after(seats: Sequence[Validator], changes: Sequence[to.Change]) -> list[Validator]:
@@ -120,15 +119,14 @@ async def seat_risks(
 async def _accepted_changes(client: Client) -> list[to.Change]:
     changes: list[to.Change] = []
     after = 0
-    with suppress(RequestFailed):  # A node of an earlier version has no proposals.
-        while True:
-            page = (await client.proposals(after=after)).statement
-            for line in page.lines:
-                if line.status is ProposalStatus.ACCEPTED:
-                    told = (await client.proposal(line.number)).statement
-                    changes += map(to.decode_change, told.options[told.winner - 1].changes)
-            if not (after := page.next):
-                break
+    while True:
+        page = (await client.proposals(after=after)).statement
+        for line in page.lines:
+            if line.status is ProposalStatus.ACCEPTED:
+                told = (await client.proposal(line.number)).statement
+                changes += map(to.decode_change, told.options[told.winner - 1].changes)
+        if not (after := page.next):
+            break
     return changes
 
 
@@ -141,7 +139,7 @@ async def _missing_quorum(
     present = {seat.key: seat.name for seat in sets[0][1].members}
     total = sum(seat.weight for seat in seats)
     unheard = set(present.values())
-    with suppress(RequestFailed):  # a node of an earlier version
+    with suppress(RequestFailed):  # A node that repairs its store refuses the query.
         unheard = set((await health_of(client)).unheard)
     absent = {seat for seat in seats if seat.key not in present or present[seat.key] in unheard}
 
@@ -192,10 +190,7 @@ async def _has_called(client: Client, key: bytes, polls: int) -> bool:
     """
     for poll in range(polls):
         await trio.sleep(_POLL_S if poll else 0)
-        try:
-            if await client.query("has_called", key) == (1,):
-                return True
-        except RequestFailed:  # A node of an earlier version cannot tell.
+        if await client.query("has_called", key) == (1,):
             return True
     return False
 

@@ -121,7 +121,7 @@ async def invitation(directory: Path) -> NetworkFile:
         degree = load_config(node_directory(directory, remote.state.nodes[0].name)).degree
         network = NetworkFile(genesis, (), degree=degree)
     async with remote.connect() as client:
-        with suppress(RequestFailed):  # a node of an earlier version
+        with suppress(RequestFailed):  # A guest gets no contacts.
             for values in await client.query("contacts"):
                 contacts.add_if_newer(Contact.decode(values), genesis.network_id)
         if genesis.engine == "simplex":

@@ -150,14 +150,6 @@ class Fields:
             raise self._field_error(name, f"an array of at most {most}")
         return value
 
-    def optional_binary(self, name: str, width: int) -> bytes | None:
-        value = self.value()
-        if value is None:
-            return None
-        if type(value) is not bytes or len(value) != width:
-            raise self._field_error(name, f"{width} bytes or nil")
-        return value
-
     def binaries(self, name: str, width: int | None = None, *, most: int) -> tuple[bytes, ...]:
         items = self.array(name, most=most)
         for item in items:

@@ -24,9 +24,9 @@ async def fetch_definitions(client: Queries, bylaw: str) -> tuple[Definition, ..
     try:
         rows = dict((await client.rows(BylawRow.table, after=before, limit=1)).lines)
     except RequestFailed as error:
-        if error.code not in ("bad_arguments", "not_entitled"):
+        if error.code != "not_entitled":
             raise
-        return ()  # The node's release has no votes, or hides this row from guests.
+        return ()  # The node hides this row from the reader.
     return _read_and_report(bylaw, BylawRow.decode(rows[key]).text) if key in rows else ()
 
 

@@ -11,7 +11,6 @@ from typing import Final
 
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.reading.queries import Queries
-from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_text
@@ -39,13 +38,8 @@ def load_face_values(directory: Path | None) -> dict[str, Decimal]:
 
 
 async def fetch_face_values(client: Queries, asset: bytes = b"") -> dict[str, Decimal]:
-    """Return the ledger's face values, of one asset or of all, by ``ISIN@REGISTER``. An older node has none."""
-    try:
-        lines = (await fetch_all_pages(partial(client.face_values, asset))).statement.lines
-    except RequestFailed as error:
-        if error.code != "unknown_view":
-            raise
-        return {}
+    """Return the ledger's face values, of one asset or of all, by ``ISIN@REGISTER``."""
+    lines = (await fetch_all_pages(partial(client.face_values, asset))).statement.lines
     return {asset_text(line.asset): Decimal(line.face_value) for line in lines}
 
 

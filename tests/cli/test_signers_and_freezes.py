@@ -7,7 +7,6 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.access.cards import InstitutionCard
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.market.overview import views
 from tests.cli.market import BOND
 from tests.market.small_market import key
 from tests.services.web.market import MEMBERS
@@ -59,7 +58,7 @@ def test_the_second_clerk_sees_the_question_and_the_first_clerk(cluster, run, tm
     assert "signed by Ann" in run("party", "tasks", "broker-1").data
 
 
-def test_frozen_units_are_not_shown_as_available(cluster, run, monkeypatch):
+def test_frozen_units_are_not_shown_as_available(cluster, run):
     ledger, terms = cluster.ledger(), {"party": "broker-1", "asset": BOND, "quantity": 400, "document": "5a" * 32}
     height = ledger.market.order(authority="CSRC", approver="CBIRC", power="partial_freeze", **terms).check().height
     for words in ("holdings", "broker-1"), ("asset", "holders", BOND):
@@ -70,6 +69,3 @@ def test_frozen_units_are_not_shown_as_available(cluster, run, monkeypatch):
     assert (line["free"], line["frozen"], line["available"]) == (1_000_000, 400, 999_600)
     assert ledger.holdings("broker-1")[BOND] == 1_000_000
     assert ledger.holdings("broker-1", available=True, at=height)[BOND] == 999_600
-    # A node of an earlier release lacks the view.
-    monkeypatch.setattr(views, "VIEWS", {name: x for name, x in views.VIEWS.items() if name != "frozen_units"})
-    assert ledger.holdings("broker-1", available=True)[BOND] == 999_600

@@ -224,14 +224,12 @@ def test_an_array_must_have_its_version_and_count(items: Value, version: int | N
 
 
 def test_fields_are_read_in_order() -> None:
-    reader = fields(1, 7, b"ab", "text", True, (1, 2), None, b"cd", (b"x", b"y"), version=1)
+    reader = fields(1, 7, b"ab", "text", True, (1, 2), (b"x", b"y"), version=1)
     assert reader.integer("a") == 7
     assert reader.binary("b", 2) == b"ab"
     assert reader.text("c", most=4) == "text"
     assert reader.boolean("d") is True
     assert reader.array("e", most=2) == (1, 2)
-    assert reader.optional_binary("f", 2) is None
-    assert reader.optional_binary("g", 2) == b"cd"
     assert reader.binaries("h", 1, most=2) == (b"x", b"y")
 
 
@@ -247,8 +245,6 @@ MISMATCHES = {
     "boolean is 1": lambda: fields(1).boolean("field"),
     "array is bytes": lambda: fields(b"").array("field", most=1),
     "array too long": lambda: fields((1, 2)).array("field", most=1),
-    "optional of another width": lambda: fields(b"a").optional_binary("field", 2),
-    "optional is false": lambda: fields(False).optional_binary("field", 2),
     "one item of another width": lambda: fields((b"ab", b"a")).binaries("field", 2, most=5),
     "one item is text": lambda: fields((b"ab", "ab")).binaries("field", most=5),
 }

@@ -23,9 +23,7 @@ ConfidentialOption = Annotated[
 AssetArgument = Annotated[str, typer.Argument(help="The asset, such as CND100000017@CSDC.")]
 
 
-def is_confidential(
-    confidential: bool, once: str, simulate: bool, max_fee: int | None, draft: Path | bool | None
-) -> bool:
+def is_confidential(confidential: bool, simulate: bool, max_fee: int | None, draft: Path | bool | None) -> bool:
     """Check the options that depend on ``--confidential``, and return that flag. Raises InvalidInput for a conflict."""
     from p2pledger.primitives.errors import InvalidInput
 

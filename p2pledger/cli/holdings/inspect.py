@@ -223,7 +223,7 @@ def show(
             names = await known_names(client, remote)
             settled = await _settled(client, height)
             settled += await fetch_taken_offers(client, consortium.genesis, height, ended, names.decimals)
-            if height and await _has_books(client):
+            if height and (await client.books()).statement.lines:
                 if (fills := await fetch_block_fills(client, height)) is None:
                     say("trades in order books are not shown: no index has this block")
                 settled += fills or ()
@@ -287,17 +287,6 @@ def show(
         columns = ("from", "to", "asset", "amount")
         cells = [[row["what"], *(row[title] for title in columns)] for row in moved]
         print(f"\n{table(('settled', *columns), cells, right=('amount',))}")
-
-
-async def _has_books(client: Client) -> bool:
-    from p2pledger.engine.rpc.connection import RequestFailed
-
-    try:
-        return bool((await client.books()).statement.lines)
-    except RequestFailed as refusal:
-        if refusal.code != "unknown_view":  # Nodes of earlier releases have no exchange.
-            raise
-        return False
 
 
 async def _settled(client: Client, height: int) -> list[SettledLine]:

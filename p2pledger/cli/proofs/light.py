@@ -118,7 +118,7 @@ def holding(
         emit("p2pledger.light.holding/1", {**holding_values(found), "time_ms": time_ms})
         return
     print(f"{who} holds {asset} ({found.name})")
-    tell_holding(found, asset)
+    tell_holding(found)
     print(f"  signed by {', '.join(found.finality.signers)}, {time_text(time_ms)}")
 
 

@@ -78,7 +78,7 @@ def holdings(
         emit("p2pledger.proof.holdings/1", {"file": str(out), "bytes": len(data), **holding_values(found)})
     else:
         print(f"{out}: {len(data):,} bytes prove what {who} holds of {asset} at height {found.height}")
-        tell_holding(found, asset)
+        tell_holding(found)
 
 
 @app.command()
@@ -205,7 +205,7 @@ def verify_proof(
         )
     else:
         print(f"{found.account.hex()} holds {asset} ({found.name})")
-        tell_holding(found, asset)
+        tell_holding(found)
         if amount:
             print(f"  {amount} {asset}: {'unencumbered' if ok else 'NOT unencumbered: ' + found.why_not(units)}")
         how = "as known here" if known is not None else "compare it with the one that you know"
@@ -216,7 +216,7 @@ def verify_proof(
         raise SystemExit(1)
 
 
-def tell_holding(found: ProvedHolding, asset: str) -> None:
+def tell_holding(found: ProvedHolding) -> None:
     from p2pledger.primitives.text.amounts import amount_text
 
     free, encumbered = amount_text(found.free, found.decimals), amount_text(found.encumbered, found.decimals)

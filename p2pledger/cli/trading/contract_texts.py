@@ -79,7 +79,7 @@ async def require_text_if_needed(client: Queries, operation: _Agreeing) -> _Agre
     assert isinstance(operation, AgreeMargin)
     try:
         signed = [] if operation.text_hash else await fetch_agreements(client, operation.contract)
-    except RequestFailed:  # The node's release has no texts, or the ledger will report the contract itself.
+    except RequestFailed:  # The ledger will report the contract itself.
         return operation
     if any(each.text_hash for each in signed):
         what = "the contract has a text, so its margin agreement needs one"

@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.client.api.views.base import Viewed
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.charges import InstructionCharges
     from p2pledger.primitives.responses.matching import InstructionTerms, SideStatus, TradeBreaks
     from p2pledger.primitives.responses.views import (
         Forecast,
@@ -72,11 +71,6 @@ InstructionArgument = Annotated[
     ),
 ]
 ByOption = Annotated[str, typer.Option("--by", metavar="WHO", help="Only instructions that this party entered.")]
-
-
-def instruction_table(names: Names, lines: Sequence[ReasonLine]) -> str:
-    """Return a table of instructions with their statuses and reasons."""
-    return listing(lines, *instruction_columns(names))
 
 
 def instruction_columns(names: Names) -> tuple[Column[ReasonLine], ...]:
@@ -119,18 +113,13 @@ async def _queue_pages(client: Queries, party: bytes, only: str, after: bytes, l
 
 async def _own_references(client: Queries, identifiers: Sequence[bytes]) -> dict[bytes, str]:
     """Return each instruction's own reference; empty if it has retired, or the node's release has none."""
-    from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.responses.open_trades import OwnReferences
 
     found = dict.fromkeys(identifiers, "")
-    try:
-        for start in range(0, len(identifiers), _REFERENCES_AT_ONCE):
-            some = tuple(identifiers[start : start + _REFERENCES_AT_ONCE])
-            answer = await client.view(OwnReferences, "own_references", some)
-            found.update(zip(some, answer.statement.references, strict=False))
-    except RequestFailed as error:
-        if error.code != "unknown_view":
-            raise
+    for start in range(0, len(identifiers), _REFERENCES_AT_ONCE):
+        some = tuple(identifiers[start : start + _REFERENCES_AT_ONCE])
+        answer = await client.view(OwnReferences, "own_references", some)
+        found.update(zip(some, answer.statement.references, strict=False))
     return found
 
 
@@ -169,7 +158,7 @@ def instruction_show(
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
         answer, own = await client.instruction_reasons(wanted), (await _own_references(client, [wanted]))[wanted]
         status, place = await fetch_side_status(client, wanted), await fetch_place_of_trade(client, wanted)
-        charges = await _fetch_charges(client, wanted)
+        charges = (await client.instruction_charges(wanted)).statement
         return answer
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at)
@@ -237,19 +226,6 @@ def instruction_show(
         kinds = iter(["own"] * len(charges.own) + ["added"] * len(charges.added))
         print()
         print(listing((*charges.own, *charges.added), ("charge", lambda leg: next(kinds)), *columns))
-
-
-async def _fetch_charges(client: Queries, identifier: bytes) -> InstructionCharges:
-    """Return an instruction's charges; none if the node is of a release without that view."""
-    from p2pledger.engine.rpc.connection import RequestFailed
-    from p2pledger.primitives.responses.charges import InstructionCharges
-
-    try:
-        return (await client.instruction_charges(identifier)).statement
-    except RequestFailed as error:
-        if error.code != "unknown_view":
-            raise
-        return InstructionCharges()
 
 
 @instruction_app.command("simulate")

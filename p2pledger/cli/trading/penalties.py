@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -23,22 +23,6 @@ if TYPE_CHECKING:
 app = typer.Typer(help="Set and list penalties for settlement fails.", no_args_is_help=True)
 
 
-async def _fetch_page(client: Queries, party: bytes, after: bytes) -> Viewed[PenaltyDetails]:
-    """Return a page of penalties. A node without the details has no penalties for late matching either."""
-    from p2pledger.engine.rpc.connection import RequestFailed
-    from p2pledger.primitives.responses.fails import PenaltyDetail, PenaltyDetails
-
-    try:
-        return await client.penalty_details(party, after=after)
-    except RequestFailed as error:
-        if error.code != "unknown_view":
-            raise
-    answer: Viewed[Any] = await client.penalties(party, after=after)
-    page = answer.statement
-    lines = tuple(PenaltyDetail(line, "fail", "") for line in page.lines)
-    return replace(answer, statement=PenaltyDetails(page.accounts, lines, page.next))
-
-
 @app.command("list")
 @list_command
 def listed(who: WhoArgument, query: Query) -> None:
@@ -54,7 +38,7 @@ def listed(who: WhoArgument, query: Query) -> None:
     async def ask(client: Queries, names: Names) -> Viewed[PenaltyDetails]:
         party = account_named_by(names, who)
         return await fetch_all_pages(
-            partial(_fetch_page, client, party), key=lambda line: (line.penalty.day, line.penalty.reference)
+            partial(client.penalty_details, party), key=lambda line: (line.penalty.day, line.penalty.reference)
         )
 
     reader = query.reader or RemoteNetwork(query.directory).member_if_local(who)  # Others see no sub-accounts.

@@ -51,7 +51,7 @@ def transfer(
     from p2pledger.primitives.notation.values import Names, parse_scalar
 
     remote = RemoteNetwork(sending.directory, hides_lookups=confidential)
-    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft or sending.for_approval):
+    if is_confidential(confidential, sending.simulate, sending.max_fee, sending.draft or sending.for_approval):
         arguments = source, target, asset, amount
         settle(
             remote,
@@ -100,7 +100,7 @@ def trade(
     from p2pledger.primitives.names import asset_id
 
     remote = RemoteNetwork(sending.directory, hides_lookups=confidential)
-    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft or sending.for_approval):
+    if is_confidential(confidential, sending.simulate, sending.max_fee, sending.draft or sending.for_approval):
         arguments, total = (seller, buyer, security, quantity), f"{price} {money}"
         settle(
             remote,

@@ -25,8 +25,6 @@ from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 
 INSTITUTION_KINDS: Final = ("validator", "regulator", "reader", "client")
-LOOPBACK_BY_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
-"""Maps each wildcard listen address to the loopback address at which a local client reaches it."""
 _MAX_FILE_BYTES: Final = 48 * 2**20
 _CARD_TYPES: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("name", "kind", "member_key", "node_key", "address", "region"), str),

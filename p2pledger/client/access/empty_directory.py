@@ -79,23 +79,6 @@ def build_directory(directory: Path, inputs: Iterable[Path | None] = ()) -> Iter
         sync_directory(directory)
 
 
-@contextmanager
-def populate_empty_directory(directory: Path) -> Iterator[None]:
-    """Require a new or empty directory for a ``with`` block, and empty it again if the block raises.
-
-    Released programs use it. Unlike ``build_directory``, it cannot be repeated after the process was killed.
-    """
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if found := _contents(directory):
-        raise _not_empty_error(directory, found)
-    try:
-        yield
-    except BaseException:
-        for path in _contents(directory):
-            _remove(path)
-        raise
-
-
 def _contents(directory: Path) -> list[Path]:
     paths = (path for path in directory.iterdir() if path.name not in ("lost+found", UNFINISHED_FILE))
     paths = (path for path in paths if not path.name.startswith(SCRATCH_PREFIX))

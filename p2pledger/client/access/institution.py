@@ -336,9 +336,3 @@ def stored_nodes(directory: Path) -> dict[str, Validator]:
     institution = Institution.load(directory)
     name = institution.node_folder.name
     return {name: Validator(bytes.fromhex(institution.card.node_key), institution.card.weight, name)}
-
-
-def stop_hint(directory: Path) -> str:
-    if is_institution(directory):
-        return "Stop the node first"
-    return f"Stop the nodes first: p2pledger cluster down --directory {directory}"

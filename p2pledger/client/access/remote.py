@@ -203,9 +203,9 @@ class RemoteNetwork:
     async def connect(self, member: str = "", node: str = "") -> AsyncIterator[Client]:
         """Open a session as a party at ``node``, or at the first node that answers.
 
-        Without ``member`` it uses the node's own key, which reads everything. If that key is not here, or an older node
-        refuses it, it uses any member's. In an open network, where all readers see the same, a party that the nodes do
-        not admit also falls back to a member's key.
+        Without ``member`` it uses the node's own key, which reads everything. If that key is not here, it uses any
+        member's. In an open network, where all readers see the same, a party that the nodes do not admit also falls
+        back to a member's key.
         """
         require_trio()
         async with AsyncExitStack() as stack:
@@ -257,21 +257,17 @@ class RemoteNetwork:
             )
 
         def endpoints() -> list[Endpoint]:
-            keys = {} if key is keypair else operators
             return [
-                Endpoint(HOST, one.port, bytes.fromhex(one.key), keys.get(one.name))
+                Endpoint(HOST, one.port, bytes.fromhex(one.key), operators.get(one.name))
                 for one in self._node_states()
                 if one.is_alive and one.port and node in ("", one.name)
             ]
 
         operators = {} if member else self.consortium.node_keys
-        ways = [(state, operators[state.name]) for state in candidates if state.name in operators]
-        ways += [(state, keypair) for state in candidates]
         failure: P2PLedgerError | None = None
-        connected, given_up = False, set[str]()
-        for candidate, key in ways:
-            if candidate.name in given_up:
-                continue
+        connected = False
+        for candidate in candidates:
+            key = operators.get(candidate.name, keypair)
             try:
                 async with Client.connect(
                     HOST,
@@ -292,8 +288,6 @@ class RemoteNetwork:
                 if connected:
                     raise
                 failure = error
-                if error.code != "own_key":
-                    given_up.add(candidate.name)
             except P2PLedgerError as error:
                 if node and (error.code == "no_index" or "node with an index" in str(error)):
                     self._add_index_hint(error, node)

@@ -58,7 +58,7 @@ _NO_HEIGHT: Final = 2**62
 """A height beyond every block, which requests the proof without entries."""
 _SPOOL_MEMORY_BYTES: Final = 4 * 1_048_576
 """The size up to which the backlog stays in memory. A larger backlog goes to a temporary file."""
-_REFUSAL_CODES: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
+_REFUSAL_CODES: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled")
 
 
 @dataclass(frozen=True, slots=True)
@@ -305,7 +305,7 @@ class Feed:
                 if len(places) == 1 or isinstance(error, TimedOut):
                     raise
                 pages = []
-            is_pipelined &= len(pages) == len(places)  # Up to release 0.4.0, a node answers one at a time.
+            is_pipelined &= len(pages) == len(places)  # A node may refuse further requests while it is busy.
             regular = size_bytes = 0
             for place, (answer, _) in zip(places, pages, strict=False):
                 if place == download.next_cursor and not download.has_ended:

@@ -11,7 +11,6 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import (
-    FinalityRow,
     Issued,
     Native,
     ParameterRow,
@@ -76,12 +75,6 @@ def stakes_owned_by(version: Readable, account: bytes) -> Iterator[tuple[bytes, 
         stake = Stake.decode(row)
         if stake.account == account:
             yield identifier, stake
-
-
-def confirmation_depth(version: Readable, asset: bytes) -> int:
-    """Return the confirmation depth that an asset's holders require; 0 means waiting for the engine's finality."""
-    row = version.get(Table.FINALITY, asset)
-    return 0 if row is None else FinalityRow.decode(row).confirmations
 
 
 def check_native_supply(version: Readable) -> list[str]:

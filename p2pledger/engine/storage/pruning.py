@@ -51,11 +51,6 @@ def set_anchor(chain: Connection, height: int) -> None:
     chain.set_meta("anchor", to_u64(height))
 
 
-def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> tuple[int, int]:
-    """Delete one slice of the oldest blocks, and return the height and view of the oldest remaining one."""
-    return delete_slice(chain, below_height, anchor_height)[:2]
-
-
 def delete_slice(chain: Connection, below_height: int, anchor_height: int) -> tuple[int, int, bool]:
     """Delete one slice of the oldest blocks with their records.
 

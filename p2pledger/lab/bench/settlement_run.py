@@ -46,7 +46,7 @@ from p2pledger.lab.bench.early_end import end_when_behind
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import child_of, patient_index, sample_lags, wait_indexed
 from p2pledger.lab.bench.instructions import ThousandLegs
-from p2pledger.lab.bench.lateness import TOLERANCE, lag_allowed_ms
+from p2pledger.lab.bench.lateness import TOLERANCE
 from p2pledger.lab.bench.market_desk import MAX_TRANSACTIONS, REGULATORS, MarketDesk
 from p2pledger.lab.bench.netting import NettingDesk
 from p2pledger.lab.bench.order_desk import OrderFlowDesk
@@ -334,14 +334,6 @@ class Run:
     @property
     def is_correct(self) -> bool:
         return not self.faults
-
-    @property
-    def is_saturated(self) -> bool:
-        """Whether over 1 % of the generator's messages lagged by more than ``lag_allowed_ms``.
-
-        With an interface other than the native one, the client is part of what is measured.
-        """
-        return self.plan.through == NATIVE and self.lag_p99_ms > lag_allowed_ms(self.latencies)
 
     def values(self) -> dict[str, Any]:
         """Return the run as JSON values, with the histogram in base64."""

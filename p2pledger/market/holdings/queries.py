@@ -16,7 +16,6 @@ from p2pledger.engine.ledger.tables import (
     Account,
     Asset,
     Holding,
-    Lock,
     Party,
     Register,
     Table,
@@ -35,16 +34,6 @@ class HoldingLine:
     asset: bytes
     account: bytes
     holding: Holding
-
-
-@dataclass(frozen=True, slots=True)
-class LockLine:
-    """The amount of a holding that one controller may release."""
-
-    asset: bytes
-    account: bytes
-    controller: bytes
-    amount: int
 
 
 def assets(version: Readable) -> Iterator[tuple[bytes, Asset]]:
@@ -123,9 +112,3 @@ def holders_of(
     last = None if after is None else holding_key(asset, after)
     page = version.scan(Table.HOLDINGS, asset, last, limit)
     return [HoldingLine(asset, key[16:], Holding.decode(row)) for key, row in page]
-
-
-def locks_of(version: Readable, asset: bytes, account: bytes) -> Iterator[LockLine]:
-    """Yield the locks on one holding, ordered by the controller's account."""
-    for key, row in rows(version, Table.LOCKS, asset + account):
-        yield LockLine(asset, account, key[48:], Lock.decode(row).amount)

@@ -182,7 +182,6 @@ async def _run(directory: Path, node_port: int, feed: FeedReader | None, priorit
             keypair.public_key,
             finals,
             index,
-            follower,
             nursery,
             sessions.send,
             sessions.end,

@@ -109,7 +109,6 @@ class Service:
         own_key: bytes,
         finals: FinalBlockReader,
         index: Index,
-        follower: object,  # Released callers pass it. Rights are read from the index's own rows.
         nursery: trio.Nursery,
         send: Callable[[int, bytes], bool],
         hang_up: Callable[[int, str, str], None],

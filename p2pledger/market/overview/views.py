@@ -105,7 +105,7 @@ _ALL: Final = (
 VIEWS: Final = MappingProxyType({each.name: (len(each.arguments), each.respond) for each in _ALL})
 """Maps each view's name to (number of arguments, function).
 
-The response of a released view never changes, so more detail needs a new view.
+The previous release's clients refuse a response with unknown fields, so more detail needs a new view.
 """
 ARGUMENTS: Final = MappingProxyType({each.name: each.arguments for each in _ALL})
 """Maps each view's name to the schema of its arguments."""

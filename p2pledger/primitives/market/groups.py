@@ -12,7 +12,6 @@ ULTIMATE_PARENT: Final = "ultimate_parent"
 """The topic of the claim that names a party's ultimate parent. The claim's value is the parent's LEI, then a space and
 its name if that is known.
 """
-CLAIM_TOPICS: Final = (LEI_FLAGGED, DIRECT_PARENT, ULTIMATE_PARENT)
 
 
 def ultimate_parent(lei: str, direct: Mapping[str, str], ultimate: Mapping[str, str]) -> str:

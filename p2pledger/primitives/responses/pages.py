@@ -1,4 +1,4 @@
-"""Paged variants of the responses that were released without a cursor. Each adds ``next``, the cursor to pass as
+"""Paged variants of the responses that have no cursor. Each adds ``next``, the cursor to pass as
 ``after`` for the next page, which is empty on the last page.
 """
 

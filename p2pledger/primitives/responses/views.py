@@ -557,8 +557,7 @@ class ContractLine:
     """A contract: its agreed terms and its progress.
 
     ``terms``, ``state`` and ``progress`` are canonical bytes, for ``p2pledger.market.contracts``. ``owed`` is overdue.
-    ``next`` describes the next event. The contract's schedule follows ``rules_version``, where 0 means version 4. Only
-    the views ``contracts_with_progress`` and ``contract_with_progress`` fill in ``rules_version`` and ``progress``.
+    ``next`` describes the next event. The contract's schedule follows ``rules_version``, where 0 means version 4.
     """
 
     contract: bytes

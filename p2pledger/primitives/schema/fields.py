@@ -51,11 +51,6 @@ class Field:
         raise NotImplementedError
 
     @property
-    def original_shape(self) -> Shape:
-        """The field's shape with its original limits, before any rules version raised them."""
-        return self.shape_in(1)
-
-    @property
     def former_limits(self) -> tuple[tuple[int, int], ...]:
         """The field's earlier upper limits, as (limit, rules version).
 

@@ -708,11 +708,6 @@ class Operation(SchemaRecord):
         return cls(*read_fields(cls.form, fields))
 
 
-def original_shapes_of(kind: type[Operation]) -> tuple[Shape, ...]:
-    """Return the shapes of an operation in the rules version that introduced it."""
-    return encodings_of(kind)[0].shapes
-
-
 @dataclass(frozen=True, slots=True)
 class OperationEncoding:
     """One valid encoding of an operation, from ``rules_version`` on.

@@ -25,7 +25,7 @@ from p2pledger.services.importing.staging import Row, Staging
 
 _T = TypeVar("_T")
 
-UNREADABLE: Final = ("not_entitled", "unknown_view")
+UNREADABLE: Final = ("not_entitled",)
 UNAVAILABLE: Final = (*UNREADABLE, "unknown_account")  # A dry run does not register its new parties.
 
 

@@ -63,7 +63,7 @@ class Rehearsal:
             try:
                 answer = await self._client.rehearse([each.signed for each in (*earlier, *part)], self._now_ms)
             except RequestFailed as error:
-                if error.code not in ("unknown_query", "not_entitled"):
+                if error.code != "not_entitled":
                     raise
                 self.warning = _NOT_CHECKED
                 break

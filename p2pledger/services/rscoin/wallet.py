@@ -13,7 +13,6 @@ from decimal import Decimal
 from pathlib import Path
 
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
@@ -171,12 +170,7 @@ class Wallet:
     async def _refusal(self, amount: int) -> str:
         """Return why the ledger would not pay this amount to the party's account now, or nothing if it would."""
         party = self._party
-        try:
-            answer = await party.client.view(RscoinRedemption, "rscoin_redemption", party.asset, party.account, amount)
-        except RequestFailed as error:
-            if error.code != "unknown_view":  # Nodes of earlier releases cannot tell.
-                raise
-            return ""
+        answer = await party.client.view(RscoinRedemption, "rscoin_redemption", party.asset, party.account, amount)
         return ": ".join(filter(None, (answer.statement.reason, answer.statement.rule)))
 
     async def _pay(self, output: Output, once: str) -> Paid:

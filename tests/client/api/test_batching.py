@@ -12,12 +12,10 @@ from trio.testing import wait_all_tasks_blocked
 import p2pledger
 from p2pledger import Ledger, Reason, Transfer, asset_id
 from p2pledger.client.api.sending.deliveries import NotFinalInTime
-from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.rpc import batching
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.serving import queries as serving
 from p2pledger.primitives.chain.idempotency import NO_KEY
-from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from p2pledger.primitives.responses.queries import PartyAnswer
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, register, requests_of, send_transfer
 from tests.polling import await_until
@@ -290,23 +288,6 @@ async def test_a_vote_is_not_submitted_among_trades():
         with requests_of(ledger) as requests:
             await gather(*[client.transact([each], one, [people.keypair("broker-1")]) for each in (vote, transfer) * 3])
         assert requests["submit"] == 3 + 1
-
-
-@pytest.mark.slow
-async def test_queries_are_sent_singly_to_a_node_without_batched_queries(monkeypatch):
-    def lacking(*_):
-        raise NoAnswer("unknown_query", "there is no query 'several'")
-
-    monkeypatch.setattr("p2pledger.market.serving.queries._several", lacking)
-    monkeypatch.setattr("p2pledger.engine.network.reads.CURRENT_STATE_QUERIES", CURRENT_STATE_QUERIES - {"several"})
-    async with local_cluster() as cluster:
-        ledger = await cluster.ledger()
-        await register(ledger, "Alice")
-        with requests_of(ledger) as requests:
-            outcomes = await gather(*[send_transfer(ledger, "Alice", source=f"broker-{at + 1}") for at in range(8)])
-        assert all(outcome.ok for outcome in outcomes)
-        assert not requests["several"]
-        assert not requests["directory"]
 
 
 async def test_a_batched_query_takes_only_small_queries_and_may_end_early(monkeypatch):

@@ -19,16 +19,15 @@ from tests.market.trading import dvp, instruct
 
 
 class Local(Queries):
-    """Answers views from a world, as a node of this release or of an earlier one."""
+    """Answers views from a world."""
 
-    def __init__(self, world, has_pages=True):
-        self.world, self.has_pages, self.names = world, has_pages, []
+    def __init__(self, world):
+        self.world, self.names = world, []
 
     async def view(self, kind, name, *arguments):
         self.names.append(name)
         try:
-            known = name if self.has_pages else name.replace("_page", "_unknown")
-            data = views.view(self.world.version, self.world.place, key("alice").public_key, known, arguments)
+            data = views.view(self.world.version, self.world.place, key("alice").public_key, name, arguments)
         except NoView as refusal:
             raise RequestFailed(refusal.sentence, code=refusal.code) from None
         return Viewed(self.world.height, b"", unpack(kind, data))
@@ -47,11 +46,10 @@ async def test_a_list_that_is_too_large_for_one_reply_comes_in_pages(name, monke
     assert client.names == [name, name, *[f"{name}_page"] * 3]
 
 
-@pytest.mark.parametrize(("has_pages", "count"), [(True, 2_100), (False, 1_000)])
-async def test_a_truncated_list_is_completed_unless_the_node_is_old(has_pages, count, monkeypatch):
+async def test_a_truncated_list_is_completed(monkeypatch):
     lines = tuple(BreakLine(BOND, 0, day, day, 1, 2, bytes(32), 0, False) for day in range(2_100, 0, -1))
     monkeypatch.setattr(instrument_views, "breaks_of", lambda read, asset: lines)
-    assert (await Local(house(), has_pages).breaks(with_closed=True)).statement.lines == lines[:count]
+    assert (await Local(house()).breaks(with_closed=True)).statement.lines == lines
 
 
 @pytest.mark.quick_cases("losses-arguments1")

@@ -172,7 +172,7 @@ async def test_trust_needs_a_ledger_with_one_node(tmp_path):
 @pytest.mark.parametrize("node_queues", [True, False])
 async def test_a_backlog_is_requested_several_pages_at_once(tmp_path, monkeypatch, node_queues):
     monkeypatch.setattr("p2pledger.engine.network.proved_logs._MAX_BLOCKS", 1)
-    if not node_queues:  # As in release 0.4.0.
+    if not node_queues:  # It refuses all requests but one.
         monkeypatch.setattr("p2pledger.engine.network.heavy_queries.PIPELINED_KINDS", ())
     windows, fetch = [], feed.fetch_together
     monkeypatch.setattr(

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.client.access.empty_directory import build_directory, populate_empty_directory
+from p2pledger.client.access.empty_directory import build_directory
 from p2pledger.client.access.institution import Institution
 from p2pledger.engine.directory.contacts import host_and_port
 from tests.cluster.institutions.market import KEEPER, p2pledger
@@ -165,17 +165,6 @@ def test_files_that_a_killed_restore_has_moved_are_deleted_only_if_unchanged(mar
     assert set(new.rglob("*")) == files | {new / change}
     (new / change).unlink()
     assert restore(market)["name"] == "A"
-
-
-def test_the_released_helper_empties_its_directory_after_an_error(tmp_path):
-    def fail():
-        with populate_empty_directory(tmp_path):
-            (tmp_path / "keys").mkdir()
-            raise KeyError
-
-    with pytest.raises(KeyError):
-        fail()
-    assert not list(tmp_path.iterdir())
 
 
 def test_a_drill_refuses_a_named_directory_that_holds_no_institution(market, listen):

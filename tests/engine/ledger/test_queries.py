@@ -6,7 +6,7 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.tables import Holding, Lock, Table, holding_key, lock_key, parameter_key
 from p2pledger.market.features.accounts.conservation import Finding, check_conservation
 from p2pledger.market.holdings import queries as holding_queries
-from p2pledger.market.holdings.queries import HoldingLine, LockLine
+from p2pledger.market.holdings.queries import HoldingLine
 from p2pledger.market.reading.budget import Budgeted
 from p2pledger.primitives.chain.transactions import Issue, Open, SignedTransaction, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockOperation
@@ -66,15 +66,6 @@ def test_the_holders_of_an_asset_come_page_by_page(market: Market) -> None:
     assert first + rest == everybody
     assert holding_queries.holders_of(market.version, BOND, after=everybody[-1].account) == []
     assert holding_queries.holders_of(market.version, UNKNOWN_ASSET) == []
-
-
-def test_locks_are_listed_by_controller(market: Market) -> None:
-    lines = list(holding_queries.locks_of(market.version, BOND, ALICE))
-    assert sorted(lines, key=lambda line: line.amount) == [
-        LockLine(BOND, ALICE, CAROL, 12),
-        LockLine(BOND, ALICE, BOB, 30),
-    ]
-    assert [line.controller for line in lines] == sorted((BOB, CAROL))
 
 
 def test_assets_and_accounts(market: Market) -> None:

@@ -11,7 +11,6 @@ import pytest
 from p2pledger.engine.storage.damaged_rows import rebuild_reason, request_rebuild
 from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.pruning import delete_blocks
 from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import OPEN_BATCHES
@@ -83,12 +82,6 @@ def test_a_final_entry_that_a_damaged_page_hides_is_damage_and_no_broken_invaria
     with closing(blocks), closing(votes), pytest.raises(DamagedStore):
         Writer(tmp_path, blocks, votes).commit(chain.group())
     assert rebuild_reason(tmp_path)
-
-
-def test_delete_blocks_keeps_its_released_return_value(tmp_path):
-    oldest = filled(tmp_path).blocks[2].header
-    with closing(Connection(tmp_path, CHAIN)) as chain:
-        assert delete_blocks(chain, oldest.height, oldest.height) == (oldest.height, oldest.view)
 
 
 def test_pruning_deletes_a_block_whose_final_entry_is_lost(tmp_path):

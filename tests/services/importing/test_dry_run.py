@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.client.api.client import Client
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.services.importing import Format, import_market_sync, rehearsal
 from tests.services.importing.imports import TODAY, started
@@ -155,10 +156,10 @@ def test_a_large_import_is_rehearsed_in_parts(cluster, tmp_path, monkeypatch, li
 
 
 def test_a_dry_run_warns_if_the_node_cannot_rehearse(cluster, tmp_path, monkeypatch):
-    async def ask_older_node(client, *arguments):
-        return await client.query("unknown to the node")
+    async def refuse(client, *arguments):
+        raise RequestFailed("only members may rehearse", code="not_entitled")
 
-    monkeypatch.setattr(Client, "rehearse", ask_older_node)
+    monkeypatch.setattr(Client, "rehearse", refuse)
     report = import_market_sync(write(tmp_path, {"holdings": [("ICBC", ACTIVE, 1)]}), cluster.directory, dry_run=True)
     assert report.tables["holdings"].new == 1
     assert "cannot rehearse" in report.warnings[-1]

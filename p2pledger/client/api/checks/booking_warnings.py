@@ -32,7 +32,7 @@ async def report_bookings(
         try:
             found += (await client.booking_warnings(signer, batch)).statement.lines
         except RequestFailed as error:
-            if error.code not in ("not_entitled", "unknown_view", "unknown_account"):
+            if error.code not in ("not_entitled", "unknown_account"):
                 raise
     for sentence in dict.fromkeys(each.sentence for each in found if each.sentence):
         warn(escape_invisible(sentence))

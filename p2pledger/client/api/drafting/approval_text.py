@@ -103,7 +103,7 @@ class StepDescriber:
         return tuple([_total(Leg(a, b, asset, sum(x)), len(x), names) for (asset, a, b), x in sorted(amounts.items())])
 
     def _with_securities(self, names: Names) -> Names:
-        """Add the securities' labels, which a node of an earlier release does not give."""
+        """Add labels for the securities that have none yet."""
         labels = {asset: security_label(asset, name) for asset, name in self.securities.items()}
         return replace(names, labels={**labels, **names.labels})
 

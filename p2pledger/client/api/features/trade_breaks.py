@@ -57,8 +57,8 @@ class TradeBreakCalls(LedgerBase):
         try:
             correction = await self._read_with_retry(fetch, timeout_s)
         except InvalidInput as error:
-            # An older node matches by account, and the ledger itself refuses a side that has matched or ended.
-            if error.code not in ("unknown_view", "already_matched", "identifier_used"):
+            # The ledger itself refuses a side that has matched or ended.
+            if error.code not in ("already_matched", "identifier_used"):
                 raise
         else:
             return await self.client.transact([correction], *await self.signing([correction]), timeout_s=timeout_s)

@@ -81,16 +81,11 @@ async def accounts_shadowed_by_names(client: SharedReads, names: Iterable[str]) 
 
 
 async def rows_of_kind(client: SharedReads, table: int, kind: bytes = b"") -> dict[bytes, bytes]:
-    """Return the rows of a public table, or of one kind in it. A node too old to have the table has no rows."""
+    """Return the rows of a public table, or of one kind in it."""
     found: dict[bytes, bytes] = {}
     after = kind.ljust(81, b"\0") if kind else b""
     while True:
-        try:
-            lines = (await client.rows(table, after=after, limit=_PAGE_SIZE)).lines
-        except RequestFailed as error:
-            if error.code == "bad_arguments":
-                return found
-            raise
+        lines = (await client.rows(table, after=after, limit=_PAGE_SIZE)).lines
         found.update(line for line in lines if line[0].startswith(kind))
         if len(lines) < _PAGE_SIZE or not (after := lines[-1][0]).startswith(kind):
             return found

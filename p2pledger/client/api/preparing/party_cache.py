@@ -14,6 +14,7 @@ the accounts that it lacks, and ``run_with_display`` looks them up together and 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import field, replace
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -121,11 +122,9 @@ class PartyCache:
             if self.is_complete:
                 return
             name = text.encode(errors="replace")[:MAX_PARTY_NAME_BYTES].decode(errors="ignore")
-            try:
+            with suppress(RequestFailed):  # A failed suggestion must not hide the error.
                 lines = (await client.view(Directory, "nearest_party", name)).statement.lines
-            except RequestFailed:  # Older nodes lack the view.
-                lines = (await client.directory()).statement.lines
-            await self._add(client, {line.name: line.account for line in lines if line.name})
+                await self._add(client, {line.name: line.account for line in lines if line.name})
 
     async def load_if_few(self, client: Client, limit: int = 0) -> None:
         """Read all parties if one small response holds them, or if there are at most about ``limit``."""

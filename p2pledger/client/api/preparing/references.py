@@ -127,9 +127,9 @@ async def _contracts_by_reference(client: Queries, reference: str, *, is_needed:
     try:
         return (await client.view(Identifiers, "contracts_named", reference)).statement.lines
     except RequestFailed as refusal:
-        if refusal.code not in ("unknown_view", "too_many_rows"):
+        if refusal.code != "too_many_rows":
             raise
-        if is_needed and refusal.code == "too_many_rows":
+        if is_needed:
             hint = "Give the first digits of its identifier, which 'p2pledger contract list' shows"
             raise InvalidInput("there are too many contracts to search", hint=hint, code="unknown_contract") from None
         return ()
@@ -138,16 +138,8 @@ async def _contracts_by_reference(client: Queries, reference: str, *, is_needed:
 async def _find_prefix_matches(client: Queries, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
     """Return the current and past records whose identifiers begin with ``digits``, and whether an index answered."""
     from p2pledger.client.api.reading.retired import past_identifiers
-    from p2pledger.engine.rpc.connection import RequestFailed
 
-    try:
-        lines = [] if kind == "block" else list((await client.identifiers(kind, digits)).statement.lines)
-    except RequestFailed as refusal:
-        if refusal.code != "unknown_view":
-            raise
-        hint = "Give all 64 digits" + " and --valid-until" * (kind == "transaction")
-        what = f"the node's release is too old to look up a {kind} by {digits}"
-        raise InvalidInput(what, hint=hint, code="bad_field") from None
+    lines = [] if kind == "block" else list((await client.identifiers(kind, digits)).statement.lines)
     past = [] if lines and is_full_id(digits) else await past_identifiers(client, kind, digits)
     return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
 
@@ -156,7 +148,6 @@ async def names_with_accounts(client: Queries, names: Names, given: object) -> N
     """Return ``names`` extended to resolve the account prefixes and sub-accounts in a text, or in nested texts."""
     if not (prefixes := account_prefixes(given)):
         return names
-    from p2pledger.engine.rpc.connection import RequestFailed
 
     found = {}
     for digits in set(prefixes) - names.prefixes.keys():
@@ -165,12 +156,8 @@ async def names_with_accounts(client: Queries, names: Names, given: object) -> N
 
             found[digits.lower()] = await find_sub_accounts(cast("Client", client), digits)
             continue
-        try:
-            lines = (await client.identifiers("account", digits)).statement.lines
-            found[digits] = tuple(line.id for line in lines if line.id.hex().startswith(digits))
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_view":  # Nodes of earlier releases complete no accounts.
-                raise
+        lines = (await client.identifiers("account", digits)).statement.lines
+        found[digits] = tuple(line.id for line in lines if line.id.hex().startswith(digits))
     return replace(names, prefixes={**names.prefixes, **found}) if found else names
 
 
@@ -532,16 +519,8 @@ async def _narrow_matches(
 
 
 async def _instructions_by_prefix(client: Queries, digits: str) -> list[InstructionLine]:
-    from p2pledger.engine.rpc.connection import RequestFailed
 
-    try:
-        found = (await client.identifiers(INSTRUCTION_KIND, digits)).statement.lines
-    except RequestFailed as refusal:
-        if refusal.code != "unknown_view":
-            raise
-        least = int(digits.ljust(64, "0"), 16)  # A node of an earlier release lists them from a cursor.
-        page = await client.instructions(after=(least - 1).to_bytes(32, "big") if least else b"", limit=2)
-        return [line for line in page.statement.lines if line.id.hex().startswith(digits.lower())]
+    found = (await client.identifiers(INSTRUCTION_KIND, digits)).statement.lines
     return [(await client.instruction(line.id)).statement.line for line in found]
 
 

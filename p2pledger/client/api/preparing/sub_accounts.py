@@ -30,6 +30,6 @@ async def find_all_sub_accounts(client: Client, texts: Iterable[str]) -> dict[st
     for text, reply in zip(pairs, replies, strict=True):
         if isinstance(reply, ViewAnswer):
             found[text] = tuple(line.id for line in unpack(Identifiers, reply.statement).lines)
-        elif reply.code != "unknown_view":  # Nodes of earlier releases have no sub-accounts.
+        else:
             raise reply
     return found

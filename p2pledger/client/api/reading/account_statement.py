@@ -477,12 +477,7 @@ async def _fetch_shares(past: Earlier, customer: bytes, span: BlockRange) -> Asy
     """Yield the versions of a party's shares in omnibus accounts, in the registers and the period of ``span``."""
     arguments, after = (customer, span.opening.height, span.closing.height), b""
     while True:
-        try:
-            page = (await past.view(ShareHistory, "share_history", *arguments, after)).statement
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_view":  # Nodes of earlier releases do not have it.
-                raise
-            return
+        page = (await past.view(ShareHistory, "share_history", *arguments, after)).statement
         for line in page.lines:
             if line.asset[12:] in span.registers:
                 yield line
@@ -494,13 +489,9 @@ async def _fetch_frozen_shares(past: Earlier, customer: bytes, span: BlockRange)
     """Return a party's shares that are frozen at the close of ``span``, in its registers."""
     past.of = span.closing
     lines, after = list[FrozenLine](), b""
-    try:
-        while page := (await past.view(FrozenUnits, "frozen_shares", customer, after)).statement.lines:
-            lines += [line for line in page if line.asset[12:] in span.registers]
-            after = page[-1].account + page[-1].asset
-    except RequestFailed as refusal:
-        if refusal.code != "unknown_view":  # Nodes of earlier releases do not have it.
-            raise
+    while page := (await past.view(FrozenUnits, "frozen_shares", customer, after)).statement.lines:
+        lines += [line for line in page if line.asset[12:] in span.registers]
+        after = page[-1].account + page[-1].asset
     return lines
 
 
@@ -518,8 +509,6 @@ async def _fetch_obligations(
                 try:
                     page = (await past.obligations(account, after=after)).statement
                 except RequestFailed as refusal:
-                    if refusal.code == "unknown_view":  # Nodes of earlier releases know no obligations.
-                        return []
                     if refusal.code not in ("unknown_account", "not_entitled"):
                         raise
                     break

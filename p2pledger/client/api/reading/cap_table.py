@@ -83,12 +83,7 @@ async def _fetch_sorted_by_date(
 async def cap_table_with_records(source: ViewSource, company: bytes) -> tuple[Viewed[CapTable], tuple[RecordLine, ...]]:
     """Return a company's cap table, and its open SAFEs, notes, warrants and vesting shares."""
     table = await fetch_cap_table(source, company)
-    try:
-        return table, (await fetch_records(source, company)).statement.lines
-    except RequestFailed as error:
-        if error.code != "unknown_view":  # Nodes of earlier releases have no records.
-            raise
-        return table, ()
+    return table, (await fetch_records(source, company)).statement.lines
 
 
 async def fetch_vesting(source: ViewSource, company: bytes, grant: str, day: int = 0) -> Viewed[Vesting]:

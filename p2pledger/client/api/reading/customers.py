@@ -6,18 +6,12 @@ from collections import Counter
 
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.reading.queries import Queries
-from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.responses.customers import CustomerHolding, CustomerHoldings
 
 
 async def fetch_customer_holdings(client: Queries, party: bytes) -> tuple[CustomerHolding, ...]:
-    """Return a party's holdings at brokers; none if the node is of a release without that view."""
-    try:
-        answer = await fetch_all_pages(lambda after: client.view(CustomerHoldings, "customer_holdings", party, after))
-    except RequestFailed as error:
-        if error.code != "unknown_view":
-            raise
-        return ()
+    """Return a party's holdings at brokers."""
+    answer = await fetch_all_pages(lambda after: client.view(CustomerHoldings, "customer_holdings", party, after))
     return answer.statement.lines
 
 

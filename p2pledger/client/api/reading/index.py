@@ -54,7 +54,6 @@ _CATCH_UP_TIMEOUT_S: Final = 15.0
 """How long to retry an index that refuses a session because it has not reached the block that admits the key."""
 _START_TIMEOUT_S: Final = 10.0
 """How long to believe an untrusted node which says that its index is starting."""
-_POLL_INTERVAL_S: Final = 0.02
 _RECHECK_INTERVAL_MS: Final = 100
 _CLOSED_PORT_HINT: Final = "Open its port, or wait: an index that is behind does not know later members"
 TOO_FEW_INDEXES: Final = "too_few_indexes"
@@ -117,15 +116,7 @@ class IndexClient(Queries):
 
     async def wait_for_height(self, height: int, *, wait_ms: int = 5_000) -> IndexStatus:
         """Return the status as soon as the index has a height, or else after ``wait_ms`` (at most 20,000)."""
-        try:
-            return await self._query_and_decode(IndexStatus, "reach", height, wait_ms)
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_query":
-                raise
-        until_s = trio.current_time() + wait_ms / 1_000  # An index of an earlier release has to be polled.
-        while (status := await self.index_status()).height < height and trio.current_time() < until_s:  # noqa: ASYNC110
-            await trio.sleep(_POLL_INTERVAL_S)
-        return status
+        return await self._query_and_decode(IndexStatus, "reach", height, wait_ms)
 
     async def outcomes_of(self, ids: Sequence[bytes]) -> OutcomesAnswer:
         """Return the outcomes of up to 4,096 transactions, in the order of their identifiers.
@@ -156,18 +147,9 @@ class IndexClient(Queries):
     async def explained_events(
         self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE_SIZE, wait_ms: int = 0
     ) -> EventsAnswer:
-        """Like ``account_events``, with a ``CauseEntry`` after each movement unless the node is of an
-        earlier release.
-        """
+        """Like ``account_events``, with a ``CauseEntry`` after each movement."""
         place = position.height, position.block, position.skip
-        try:
-            return await self._query_and_decode(
-                EventsAnswer, "explained_events", account, asset, *place, limit, wait_ms
-            )
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_query":
-                raise
-        return await self.account_events(account, position, asset=asset, limit=limit, wait_ms=wait_ms)
+        return await self._query_and_decode(EventsAnswer, "explained_events", account, asset, *place, limit, wait_ms)
 
     async def executions(
         self, account: bytes, position: Position, *, limit: int = _PAGE_SIZE, wait_ms: int = 0

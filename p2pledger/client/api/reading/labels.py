@@ -1,6 +1,6 @@
 """Fetches labels: the names of accounts and securities as people read them (``market/reading/labels.py``).
 
-They depend on the session's reader. A node of an earlier release has none, so names and codes are then shown alone.
+They depend on the session's reader.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
 from p2pledger.client.api.reading.queries import Queries
-from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.labels import MAX_LABELS, Labels, assets_in
@@ -21,13 +20,9 @@ from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row
 
 async def fetch_labels(client: Queries, identifiers: Iterable[bytes]) -> dict[bytes, str]:
     wanted, labels = sorted(set(identifiers)), dict[bytes, str]()
-    try:
-        for at in range(0, len(wanted), MAX_LABELS):
-            answer = await client.view(Labels, "labels", tuple(wanted[at : at + MAX_LABELS]))
-            labels |= {line.id: line.label for line in answer.statement.lines}
-    except RequestFailed as error:
-        if error.code != "unknown_view":
-            raise
+    for at in range(0, len(wanted), MAX_LABELS):
+        answer = await client.view(Labels, "labels", tuple(wanted[at : at + MAX_LABELS]))
+        labels |= {line.id: line.label for line in answer.statement.lines}
     return labels
 
 

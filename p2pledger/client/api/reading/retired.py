@@ -37,12 +37,7 @@ INDEX_UNAVAILABLE_CODES: Final = ("no_index", "cannot_connect", TOO_FEW_INDEXES)
 
 async def fetch_retention_status(client: Queries) -> Retirement:
     """Return the retention period, and the last block that retired records."""
-    try:
-        return (await Queries.view(client, Retirement, "retirement")).statement
-    except RequestFailed as refusal:
-        if refusal.code != "unknown_view":
-            raise
-        return Retirement(0, 0, 0)  # Nodes of earlier releases retire nothing.
+    return (await Queries.view(client, Retirement, "retirement")).statement
 
 
 @asynccontextmanager
@@ -151,7 +146,7 @@ async def past_identifiers(client: Queries, kind: str, digits: str) -> list[Iden
         async with nullcontext(client) if isinstance(client, Earlier) else open_history(client, height) as past:
             return list((await past.view(Identifiers, "past_identifiers", kind, digits)).statement.lines)
     except RequestFailed as error:
-        if error.code not in (*INDEX_UNAVAILABLE_CODES, "pruned", "unknown_view"):
+        if error.code not in (*INDEX_UNAVAILABLE_CODES, "pruned"):
             raise
         return None
 

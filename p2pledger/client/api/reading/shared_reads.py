@@ -95,7 +95,6 @@ class SharedReads(Queries, ReadBarriers):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._read_batcher = Batcher(self, self._read_batch, max_items=MAX_BATCHED_QUERIES, max_in_flight=1)
-        self._session_without_batching: Session | None = None
 
     async def read_shared(self, kind: type[_ReplyT], queries: Sequence[ReadRequest]) -> list[_ReplyT | RequestFailed]:
         """Return the reply or the refusal of each query.
@@ -155,10 +154,8 @@ class SharedReads(Queries, ReadBarriers):
                 found = _split_answers(distinct, whole)
             elif len(distinct) == 1:
                 found[items[0][0]] = await self._read_unbatched(*items[0][1])
-            elif self._session_without_batching is not self._session:
+            else:
                 whole = await self._read_unbatched("several", tuple(distinct.values()))
-                if whole.code == "unknown_query":
-                    self._session_without_batching = self._session
                 found = _split_answers(distinct, whole)
         return [(found.get(key), marks[-1] if marks else None) for key, _ in items]
 

@@ -1,6 +1,6 @@
 """Looks up what a signer reads in place of identifiers: records' terms, and the names of securities and colleagues.
 
-All are the node's word. Where a node of an earlier release lacks them, the identifiers are shown alone.
+All are the node's word.
 """
 
 from __future__ import annotations
@@ -31,13 +31,9 @@ def referenced_records(operations: Iterable[Operation]) -> Iterator[tuple[bytes,
 
 async def fetch_summaries(client: Queries, operations: Iterable[Operation]) -> dict[bytes, str]:
     summaries: dict[bytes, str] = {}
-    try:
-        for records in referenced_records(operations):
-            answer = await client.view(RecordSummaries, "record_summaries", records)
-            summaries |= {line.id: line.summary for line in answer.statement.lines}
-    except RequestFailed as error:
-        if error.code != "unknown_view":
-            raise
+    for records in referenced_records(operations):
+        answer = await client.view(RecordSummaries, "record_summaries", records)
+        summaries |= {line.id: line.summary for line in answer.statement.lines}
     return summaries
 
 
@@ -46,7 +42,7 @@ async def fetch_key_names(client: Queries, account: bytes) -> dict[bytes, str]:
     try:
         answer = await client.view(KeyNames, "key_names", account)
     except RequestFailed as error:
-        if error.code not in ("unknown_view", "not_entitled"):
+        if error.code != "not_entitled":
             raise
         return {}
     return {line.key: escape_invisible(line.name) for line in answer.statement.lines}

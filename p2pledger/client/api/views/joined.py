@@ -37,7 +37,7 @@ from p2pledger.primitives.schema.field_types import Account, AssetName, Referenc
 
 _T = TypeVar("_T")
 _TRUNCATED_VIEWS: Final = ("actions", "breaks", "contracts", "income")
-"""The views that cut their list off after ``_TRUNCATION_LIMIT`` lines, as released, instead of refusing a long one."""
+"""The views that cut their list off after ``_TRUNCATION_LIMIT`` lines, instead of refusing a long one."""
 _TRUNCATION_LIMIT: Final = 1_000
 
 
@@ -47,7 +47,6 @@ class JoinedViews(Views):
 
         The height is that of the last page.
         """
-        first: Viewed[Any] | None = None
         try:
             ask = self._contracts(name, *arguments) if kind is Contracts else self.view(kind, name, *arguments)
             first = cast("Viewed[Any]", await ask)
@@ -56,12 +55,7 @@ class JoinedViews(Views):
         except RequestFailed as refusal:
             if refusal.code != "too_large":
                 raise
-        try:
-            answer = await self.view(page, f"{name}_page", *arguments, b"")
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_view" or first is None:
-                raise
-            return first  # Nodes of earlier releases have no pages.
+        answer = await self.view(page, f"{name}_page", *arguments, b"")
         pages, after = [answer.statement], b""
         while answer.statement.next:
             if answer.statement.next <= after:
@@ -125,9 +119,5 @@ class JoinedViews(Views):
         return await self._contracts("contract", contract)
 
     async def _contracts(self, name: str, *arguments: Value) -> Viewed[Contracts]:
-        try:
-            return await self.view(Contracts, f"{name}_with_progress", *arguments)
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_view":
-                raise
-        return await self.view(Contracts, name, *arguments)  # Nodes of earlier releases have only this view.
+        """Ask the twin view, since a node of 0.7.0 reports the progress only there."""
+        return await self.view(Contracts, f"{name}_with_progress", *arguments)

@@ -23,7 +23,6 @@ from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses.contract_texts import ContractTexts
 from p2pledger.primitives.responses.pages import ContractsPage
 from p2pledger.primitives.responses.views import ContractLine, Contracts, UnitsLine
@@ -32,21 +31,6 @@ from p2pledger.primitives.text.dates import day_text, time_text
 
 
 def contracts(read: Reading, fields: Fields) -> Contracts:
-    """The contracts of a party's accounts that have not ended: the 1,000 that are due first."""
-    return _as_released(contracts_with_progress(read, fields))
-
-
-def contract(read: Reading, fields: Fields) -> Contracts:
-    """One contract, ended or not, for readers who may read one of its sides."""
-    return _as_released(contract_with_progress(read, fields))
-
-
-def _as_released(found: Contracts) -> Contracts:
-    """Clear the fields that released clients do not know and would refuse. Default values are not encoded."""
-    return replace(found, lines=tuple([replace(line, rules_version=0, progress=b"") for line in found.lines]))
-
-
-def contracts_with_progress(read: Reading, fields: Fields) -> Contracts:
     """The first 1,000 open contracts of a party, each with the rules version and progress that a projection needs."""
     accounts = read.accounts_for("the contracts of", fields.binary("party", 32))
     return Contracts(tuple(accounts), tuple(islice(_lines_after(read, accounts, b""), PAGE)))
@@ -68,7 +52,7 @@ def _lines_after(read: Reading, accounts: list[bytes], after: bytes) -> Iterator
     return (_line(read, position[8:], rows[position]) for position in sorted(rows) if position > after)
 
 
-def contract_with_progress(read: Reading, fields: Fields) -> Contracts:
+def contract(read: Reading, fields: Fields) -> Contracts:
     """One contract, with the rules version and the progress that a projection needs."""
     row = _require_readable(read, fields)
     return Contracts((), (_line(read, row.terms.id, row),))

@@ -235,7 +235,7 @@ def _legs(read: Reading, fields: Fields, accounts: set[bytes]) -> CycleLegs:
     market = _market(read, fields)
     books, line = _cycle(read, market, fields.integer("cycle", most=2**32 - 1), accounts)
     only_removed, after = fields.value(), optional(fields, "after", 40)
-    if only_removed not in (0, 1):  # Released clients send a number, and the HTTP API a switch.
+    if only_removed not in (0, 1):  # Clients send a number, and the HTTP API a switch.
         raise NoView("bad_arguments", "argument 'removed' must be true or false")
     cycle, kept = cycle_id(market, line.number), "settled" if line.settled else "pending"
     start = Entry.key(cycle, after) if after else None

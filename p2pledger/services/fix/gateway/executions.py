@@ -1,7 +1,6 @@
 """Streams an account's executions. The node pushes them as blocks become final, and an index supplies older ones.
 
-Both sources have the same entries at the same positions. A node keeps only its newest executions, and a node of an
-earlier release keeps none.
+Both sources have the same entries at the same positions. A node keeps only its newest executions.
 """
 
 from __future__ import annotations
@@ -154,9 +153,9 @@ class LiveExecutions(Stream[Any]):
         try:
             answer = await _ask_node(self._node, account, self._position)
         except RequestFailed as refusal:
-            if refusal.code not in ("not_recent", "unknown_query"):
+            if refusal.code != "not_recent":
                 raise
-            self._is_connected, self._has_window = True, refusal.code == "not_recent"
+            self._is_connected = self._has_window = True
             return await super()._request_page(account, asset)
         self._is_connected = True
         self._set_staleness(None)

@@ -14,7 +14,6 @@ from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_names
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.cluster.readers import decision
 from p2pledger.cluster.risks import change_risks
-from p2pledger.market.overview import views as node_views
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
@@ -149,7 +148,7 @@ async def test_calls_and_commands_read_only_their_own_parties(tmp_path, views, p
 
 
 @pytest.mark.slow
-async def test_long_lists_old_nodes_and_many_names(tmp_path, views, monkeypatch):
+async def test_long_lists_and_many_names(tmp_path, views):
     async with Cluster(["CSDC"], seed=7, directory=tmp_path / "net", index=False, processes=False) as cluster:
         ledger, fund = await cluster.ledger(), await add_investors(cluster)
         smith, today = await register(ledger, "Smith, Jones"), time.strftime("%F", time.gmtime())
@@ -162,7 +161,6 @@ async def test_long_lists_old_nodes_and_many_names(tmp_path, views, monkeypatch)
             await PartyCache(cluster.genesis).load_if_few(ledger.client, limit)
             assert views["directory"] == downloads
 
-        monkeypatch.setattr(node_views, "VIEWS", {x: y for x, y in node_views.VIEWS.items() if x != "nearest_party"})
         with pytest.raises(InvalidInput, match=f"Did you mean {fund}"):
             await send_transfer(ledger, fund + "x", 5)
 

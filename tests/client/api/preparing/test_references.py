@@ -8,7 +8,6 @@ import trio
 
 from p2pledger.client.api.ledger_base import find_payer_and_keys
 from p2pledger.client.api.preparing.references import record_kinds, resolve_identifier, resolve_instruction
-from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.overview.identifiers import KINDS
 from p2pledger.oversight.reports.names import find_party
@@ -154,22 +153,6 @@ def test_the_identifiers_of_other_parties_do_not_disturb_a_reference() -> None:
     node = market_with(("carol", other), ("alice", wanted))
     assert resolve_operation(node, "affirm", account="bob", instruction=digits, legs="00" * 32).instruction == wanted.id
     assert trio.run(partial(resolve_instruction, node, PARTIES, digits, by=ALICE)) == wanted.id
-
-
-class ReleasedNode(WorldNode):
-    async def query(self, kind, name, arguments):
-        if name == "identifiers":
-            raise RequestFailed("there is no such view", code="unknown_view")
-        return await super().query(kind, name, arguments)
-
-
-def test_a_released_node_completes_only_instructions_and_reports_it() -> None:
-    node, pairs = ReleasedNode(crowded()[0].world), crowded()[1]
-    trade, escrow = pairs["cancel"][0].id, pairs["return_escrow"][0].id
-    assert resolve_operation(node, "cancel", by="alice", instruction=trade.hex()[:5]).instruction == trade
-    assert resolve_operation(node, "return_escrow", by="alice", escrow=escrow.hex()).escrow == escrow
-    with pytest.raises(InvalidInput, match="all 64 digits"):
-        resolve_operation(node, "return_escrow", by="alice", escrow=escrow.hex()[:8])
 
 
 def test_a_contract_is_named_by_its_reference() -> None:

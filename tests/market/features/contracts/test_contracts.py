@@ -20,10 +20,8 @@ from p2pledger.market.contracts.types import FAMILIES
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
-from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay
@@ -553,14 +551,12 @@ def test_contracts_of_an_account_in_custody_are_those_of_its_owner() -> None:
     assert [line.other for line in answer.lines] == [low]
 
 
-def test_the_released_view_keeps_its_twelve_fields() -> None:
+def test_both_names_of_the_view_report_the_progress() -> None:
     world = founded()
     begun(world, agreed(**loan()))
-    response = view(world.version, world.place, b"", "contracts", (account("alice"),))
-    _, _, [line] = decode(response, limit_bytes=10**6, what="response")
-    assert len(line) == 12
     [full] = told(world, Contracts, "contracts_with_progress", account("alice")).lines
     assert full.rules_version == world.rules_version
+    assert told(world, Contracts, "contracts", account("alice")).lines == (full,)
 
 
 @pytest.mark.parametrize("rules_version", [5, 6])

@@ -156,17 +156,15 @@ def test_views_page_through_loose_rows_and_all_generations(monkeypatch, max_seek
     assert check_invariants(world.version) == []
 
 
-@pytest.mark.parametrize(
-    ("known", "schemas"), [((), (1, 1, 1)), ((True,), (4, 1, 1)), ((8,), (4, 1, 1)), ((9,), (6, 2, 2))]
-)
-def test_a_released_client_gets_rows_in_the_schemas_that_it_knows(known, schemas):
+@pytest.mark.parametrize("known", [(), (9,)])
+def test_the_rows_of_a_trade_have_all_their_fields(known):
     world = founded()
     made = replace(side("alice", "A-1"), otc=True, leg_count=3, legs=(*dvp(), leg("alice", "carol", CASH, 1)))
     world.do(made, "alice")
     held = AffirmationRow(affirmed=True, held_for=made.id).encode()
     version = altered(world.version, Table.AFFIRMATIONS, made.id + ALICE, held)
     final, reader = SimpleNamespace(final_height=1, final_version=version), Reader(version, key("alice").public_key)
-    for kind, count, schema in zip((InstructionRow, LegRow, AffirmationRow), (1, 3, 2), schemas, strict=True):
+    for kind, count, schema in zip((InstructionRow, LegRow, AffirmationRow), (1, 3, 2), (6, 2, 2), strict=True):
         _, rows = answer_about(final, b"", Query(0, "rows", (int(kind.table), b"", 10, *known)), reader).result
         assert [name for name, _ in rows] == [name for name, _ in version.scan(kind.table)]
         assert (len(rows), max(row[3 if kind is InstructionRow else 1] for _, row in rows)) == (count, schema)

@@ -48,17 +48,6 @@ async def test_an_index_that_does_not_answer_delays_no_report(site, monkeypatch)
         await trade_and_read_back(site, one)
 
 
-async def test_a_node_without_the_query_leaves_the_reports_to_its_index(site, monkeypatch):
-    query = Client.query
-
-    async def earlier(client, kind, *arguments):
-        return await query(client, "of a later release" if kind == "recent" else kind, *arguments)
-
-    monkeypatch.setattr(Client, "query", earlier)
-    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
-        await trade_and_read_back(site, one)
-
-
 async def test_node_and_index_agree_from_every_position(site):
     client, venue = site.ledger.client, genesis_account_id(VENUE)
     await begin_window(client, venue)
