@@ -90,9 +90,10 @@ def _kept_value(term: Field, encoded: set[bytes]) -> Any:
 
 def _require_some_term(kind: type[Any], fields: Mapping[str, PlainValue], kept: Mapping[str, Any]) -> None:
     """Refuse an amendment that only names its record and its sender, and so would change nothing."""
-    senders = [field.name for field in schema_of(kind) if field.name in kind.amends.own and isinstance(field, Account)]
+    defaults = defaults_of(kind)
+    accounts = {field.name for field in schema_of(kind) if isinstance(field, Account)}
+    senders = (accounts & {*kind.amends.own}) - defaults.keys()  # An optional one, such as a venue, is a change.
     if fields.keys() <= {*kind.amends.key, *senders}:
-        defaults = defaults_of(kind)
         if in_force := [name for name, value in kept.items() if name not in defaults or value != defaults[name]]:
             raise InvalidInput(
                 "the amendment names no term",
