@@ -45,7 +45,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.trading import (
@@ -94,7 +94,7 @@ class Ledger:
             ),
             registers=(Register("CSDC", "csdc", "securities"), Register("ICBC", "icbc", "cash")),
             parameters=Parameters(),
-            rules=FIRST_RULES,
+            exact_parameters=True,
         ).check()
         self.spec, self.version, self.height = Chainspec.of(genesis), genesis_state(genesis), 0
         self.salts, self.expected = random.Random(0), set[int]()

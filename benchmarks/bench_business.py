@@ -50,7 +50,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Open, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import Lateness, SetCalendar
@@ -117,7 +117,7 @@ class Market:
             ),
             registers=tuple(Register(name.upper(), name, name) for name in ("ccdc", "csdc", "icbc")),
             parameters=Parameters(),
-            rules=FIRST_RULES,
+            exact_parameters=True,
         ).check()
         self.spec, self.state, self.last = Chainspec.of(genesis), genesis_state(genesis), genesis.block
         self.now_ms, self.random, self._salts = genesis.time_ms + 9 * HOUR_MS, Random(1), count(1)

@@ -102,7 +102,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--fails", type=int, default=40_000)
     parser.add_argument("--trades", type=int, default=100, help="the funded trades at each moment")
-    parser.add_argument("--rules", type=int, default=NEWEST_RULES, help="the rules version, from 7 on")
+    parser.add_argument("--rules", type=int, default=NEWEST_RULES, help="the rules version, from 9 on")
     options = parser.parse_args()
     clean, failing = Market(options.rules), Market(options.rules)
     failing.add_fails(options.fails)

@@ -16,6 +16,7 @@ from p2pledger import core
 from tests import forking, shares, skips
 from tests.foreign_values import one_digit_context
 from tests.public_data import DATA, PublicData
+from tests.retired_rules import allow_retired_rules
 from tests.sizes import FULL_SIZE
 
 # A shell that starts a command in the background has it ignore SIGINT, and so would every process that a test starts
@@ -143,6 +144,18 @@ def fork_server() -> Iterator[None]:
 def new_interpreters(monkeypatch: pytest.MonkeyPatch) -> None:
     """The test's processes are not forked."""
     monkeypatch.setattr(subprocess, "Popen", forking.POPEN)
+
+
+@pytest.fixture
+def retired_rules(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The test's own process founds networks on any rules, does business on them, and upgrades no stored cluster."""
+    allow_retired_rules(monkeypatch)
+
+
+@pytest.fixture
+def retired_rules_everywhere(retired_rules: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The same holds for the processes that the test starts. They are not forked."""
+    monkeypatch.setenv("PYTHONPATH", str(REPOSITORY / "tests" / "retired_rules_hook"), prepend=os.pathsep)
 
 
 @pytest.fixture

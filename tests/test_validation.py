@@ -23,6 +23,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.validation import BadBlock, BadTransactions, Chain, FullBlock, Sandbox
+from tests.retired_rules import retired_rules_allowed
 
 EUR, BOND = "EUR@BANK", "DE0001102580@CSD"
 PRICE = "100.00 CNY@ICBC"
@@ -198,7 +199,8 @@ OTHERS = {
 
 def small_sandbox():
     limits = {"max_transaction_bytes": 1_000, "max_batch_bytes": 2_000, "block_bytes": 4_000, "max_block_batches": 3}
-    return Sandbox(["alice", "bob"], {EUR: 1_000}, overrides=limits, rules=1)
+    with retired_rules_allowed():
+        return Sandbox(["alice", "bob"], {EUR: 1_000}, overrides=limits, rules=1)
 
 
 @pytest.mark.parametrize("code", OF_THE_NODE | OTHERS)
@@ -214,6 +216,7 @@ def test_a_bad_block_is_refused_by_name_and_changes_nothing(code):
     assert chain.execute(good) == untouched.execute(good)
 
 
+@pytest.mark.usefixtures("retired_rules")
 def test_a_block_of_an_unknown_rules_version_is_refused():
     chain = Sandbox(["alice"], {}, overrides={"epoch_blocks": 4}, rules=1)
     while chain.height < 4:

@@ -31,7 +31,6 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outcomes import Refused
 from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.cluster.nodes import Nodes
-from p2pledger.cluster.rules import read_standing
 from p2pledger.cluster.snapshots import clear_store
 from p2pledger.cluster.voting import open_voters
 from p2pledger.engine.directory.applications import copy_installed
@@ -47,7 +46,6 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, Change, SeatValidator
-from p2pledger.primitives.market.governance import Propose
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import genesis_account_id, suggest_name
@@ -136,10 +134,6 @@ class Addition:
         reader = AdmitReader(name, node_key.public_key)
         async with open_voters(self.nodes, self.connect) as (ledger, voters):
             client = ledger.client
-            if not Propose.exists_in(in_force := (await read_standing(client)).in_force):
-                what = f"a node is added by a vote, which needs rules version {Propose.rules_version}"
-                hint = "Activate newer rules with 'p2pledger network rules'"
-                raise InvalidInput(what, why=f"version {in_force} is in force", hint=hint, code="old_rules")
             self._report(f"voting on the admission of {name}")
             proposal = await voters.pending(reader)  # First: it may be enacted while the state is read.
             if not proposal and not await _is_admitted(client, reader):

@@ -12,11 +12,9 @@ from p2pledger.client.access.development import STAKED_ENGINES
 from p2pledger.client.access.institution import Institution
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.market.changes import OpenRegister
 from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note
 
 _FILE: Final = "admission.toml"
-_REGISTERS_FILE: Final = "registers.toml"
 
 
 def write_admission(
@@ -42,11 +40,7 @@ def write_admission(
         if not card.roles:
             say(f"a vote admits no member without a role, so {card.name} asks for the role investor")
         changes.append({"do": "admit_member", "name": card.name, "key": card.member_key, "roles": roles})
-    if OpenRegister.exists_in(genesis.rules):
-        changes += registers
-    elif registers:  # Older rules would refuse the whole admission.
-        path = _write(institution.directory / _REGISTERS_FILE, f"Registers for {card.name}", registers, say)
-        say(f"a register needs rules version {OpenRegister.rules_version}: once that is in force, propose {path}")
+    changes += registers
     produces_by_stake = card.is_validator and not has_seat and genesis.engine in STAKED_ENGINES
     if card.weight != 1 and not (has_seat or needs_seat or is_new_key):
         say(f"warning: the weight of {card.name} has no effect, since it gets no seat")

@@ -93,6 +93,7 @@ from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.retired_rules import is_retired
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -127,7 +128,8 @@ class Cluster:
     ``trace``: whether the nodes record the timings of each batch and block.
     ``degree``: the number of peers of each node, which relay for the others; 0 connects all nodes.
     ``opening``: whether the brokers of a new ledger get sample assets: money, a bond and a share.
-    ``rules``: the first rules version of a new network; by default the newest.
+    ``rules``: the first rules version of a new network, 9 or later; by default the newest. A stored cluster under older
+    rules votes itself up to the newest when it starts.
     ``processes``: False runs all nodes in one thread of this process, with real files, sockets and TLS. They start in a
     fraction of a second, but share one core, and cannot be paused or killed as abruptly.
     ``index``: the node that keeps the history index. True means the first, False none, and None the stored setting.
@@ -315,6 +317,10 @@ class Cluster:
         self._nodes.is_up = True
         for node in self._nodes:
             self._follow(node)
+        if is_retired(consortium.genesis.rules):
+            from p2pledger.cluster.upgrading import leave_retired_rules
+
+            await leave_retired_rules(self.directory)
 
     def _follow(self, node: Node) -> None:
         self._nursery.start_soon(self._nodes.follow, node)

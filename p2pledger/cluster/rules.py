@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
+
+import trio
 
 from p2pledger import core
+from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.remote import RemoteNetwork, TableReader, table_rows
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.sending.business_rules import fetch_rules_version
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rules_in_force import activations, rules_version_after
+from p2pledger.engine.ledger.rules_in_force import activations, is_approved, rules_version_after
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.server.rules_file import RULES_FILE, RulesProposal
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.retired_rules import upgrade_notice
 from p2pledger.primitives.chain.validators import Validators
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+
+_NOTICE_TIMEOUT_S: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +43,28 @@ class RulesStanding:
     to_come: tuple[tuple[int, int], ...]
     validators: Validators
     """The validators of the current epoch."""
+
+    @property
+    def newest(self) -> int:
+        """The newest version that is in force or activated."""
+        return max([self.in_force, *(version for version, _ in self.to_come)])
+
+    @property
+    def earliest_epoch(self) -> int:
+        """The earliest epoch from which a transaction can activate a further version."""
+        return max([self.epoch + EPOCHS_AHEAD, *(since + 1 for _, since in self.to_come)])
+
+    def is_quorum(self, node_keys: Set[bytes]) -> bool:
+        return sum(seat.weight for seat in self.validators.members if seat.key in node_keys) >= self.validators.quorum
+
+
+async def fetch_upgrade_notice(directory: Path) -> str:
+    """Return a sentence if a directory's network is not on the newest rules; "" if it is, or if no node answers."""
+    if load_genesis(directory).rules < NEWEST_RULES:
+        with trio.move_on_after(_NOTICE_TIMEOUT_S), suppress(P2PLedgerError):
+            async with RemoteNetwork(directory).connect() as client:
+                return upgrade_notice(await fetch_rules_version(client))
+    return ""
 
 
 async def rules_standing(remote: RemoteNetwork, node: str = "") -> RulesStanding:
@@ -49,18 +82,16 @@ async def read_standing(client: Client, directory: Path | None = None) -> RulesS
     height, tables = await table_rows(client, (Table.VALIDATORS,))
     header = Block.decode((await client.block(height)).block).header if height else None
     in_force = header.protocol_version if header else client.genesis.rules
-    tables[Table.RULES], signed = {}, []
-    if Gate.ACTIVATION_BY_OPERATION.applies(in_force):  # Older nodes do not know the table.
-        tables |= (await table_rows(client, (Table.RULES,)))[1]
-    elif directory:
-        signed = _activations_in(directory)
-    state = TableReader(tables)
-    activated = {each.version: each.epoch for each in reversed(signed)} | activations(state)
-    if header:
-        in_force = max(rules_version_after(header, state, spec, signed=each) for each in (None, *signed))
-    epoch = spec.epoch_of(height + 1)
+    tables |= (await table_rows(client, (Table.RULES,)))[1]
+    state, epoch = TableReader(tables), spec.epoch_of(height + 1)
     sets = {int.from_bytes(key, "big"): data for key, data in tables[Table.VALIDATORS].items()}
     present = ValidatorsRow.decode(sets[max(first for first in sets if first <= epoch)]).validators(epoch)
+    signed = []
+    if directory and not Gate.ACTIVATION_BY_OPERATION.applies(in_force):
+        signed = [each for each in _activations_in(directory) if is_approved(each, state, epoch, spec)]
+    activated = {each.version: max(each.epoch, epoch + 1) for each in reversed(signed)} | activations(state)
+    if header:
+        in_force = max(rules_version_after(header, state, spec, signed=each) for each in (None, *signed))
     to_come = sorted((version, since) for version, since in activated.items() if version > in_force)
     return RulesStanding(height, epoch, in_force, tuple(to_come), present)
 
@@ -71,11 +102,11 @@ def _activations_in(directory: Path) -> list[ActivateRules]:
 
 
 def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
-    """Refuse a rules file unless it names a later version and a future epoch, and a quorum has approved it."""
-    if proposal.version <= standing.in_force or proposal.epoch <= standing.epoch:
+    """Refuse a rules file unless it names a later version, and a quorum has approved it."""
+    if proposal.version <= standing.in_force:
         raise P2PLedgerError(
-            f"rules version {proposal.version} can no longer be activated from epoch {proposal.epoch}",
-            why=f"version {standing.in_force} is in force, and epoch {standing.epoch} has begun",
+            f"rules version {proposal.version} can no longer be activated",
+            why=f"version {standing.in_force} is in force",
             hint="Make a new proposal: p2pledger network rules propose",
             code="bad_activation",
         )

@@ -17,14 +17,18 @@ from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.changes import Change
-from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.market.governance import CastVote, Option, Propose, WithdrawProposal
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import time_text
 
 _POLL_S: Final = 0.05
 _MAX_TIME_LOCK_MS: Final = 60_000
 """The longest time lock for which ``enact`` waits."""
 _NO_LIMIT_S: Final = float("inf")
+_HARMLESS_REASONS: Final = (Reason.OK, Reason.PROPOSAL_CLOSED, Reason.VOTED_TWICE)
+"""A vote has counted, or was not needed."""
 
 
 class Voters:
@@ -40,31 +44,55 @@ class Voters:
 
     async def pending(self, change: Change) -> bytes:
         """Return the identifier of a pending proposal whose only option has this change; empty if there is none."""
+        return await self._first_pending(lambda line, option: change.encode() in option.changes)
+
+    async def _first_pending(self, is_wanted: Callable[[ProposalLine, Option], bool]) -> bytes:
         after = 0
         while True:
             page = (await self._client.proposals(after=after)).statement
             for line in page.lines:
                 if line.status.is_pending:
                     options = (await self._client.proposal(line.number)).statement.options
-                    if len(options) == 1 and change.encode() in options[0].changes:
+                    if len(options) == 1 and is_wanted(line, options[0]):
                         return line.id
             if not (after := page.next):
                 return b""
 
+    async def proposal(self, title: str, changes: Sequence[Change]) -> Propose:
+        """Return the operation that proposes these changes."""
+        proposer, _ = await self._ledger.signing([], payer=self.proposer)
+        return Propose(proposer, os.urandom(16), title, (Option("yes", tuple(change.encode() for change in changes)),))
+
     async def propose(self, title: str, changes: Sequence[Change]) -> bytes:
         """Submit a proposal with these changes, and return its identifier. Raises ``Refused`` on a refusal."""
-        option = Option("yes", tuple(change.encode() for change in changes))
-        proposer, _ = await self._ledger.signing([], payer=self.proposer)
-        proposal = Propose(proposer, os.urandom(16), title, (option,))
-        payer, keypairs = await self._ledger.signing([proposal])
-        (await self._client.transact([proposal], payer, keypairs, timeout_s=_NO_LIMIT_S)).check()
+        await self._transact(proposal := await self.proposal(title, changes))
         return proposal.id
 
-    async def enact(self, identifier: bytes) -> ProposalLine:
-        """Cast the missing votes, and wait until the proposal is enacted.
+    async def join_proposal(self, title: str, changes: Sequence[Change]) -> bytes:
+        """Return the first pending proposal with exactly these changes and no delay. Make one if there is none.
 
-        Raises P2PLedgerError ``proposal_pending`` if it waits for other voters or a long time lock, and
-        ``proposal_failed`` if it has ended otherwise.
+        Of two members that propose at once, the later one withdraws, so that the votes are not split.
+        """
+        proposal = await self.proposal(title, changes)
+
+        def is_same(line: ProposalLine, option: Option) -> bool:
+            return option.changes == proposal.options[0].changes and not line.earliest_height
+
+        if first := await self._first_pending(is_same):
+            return first
+        await self._transact(proposal)
+        if (first := await self._first_pending(is_same) or proposal.id) != proposal.id:
+            await self._transact(WithdrawProposal(proposal.by, proposal.id))
+        return first
+
+    async def _transact(self, operation: Operation) -> None:
+        payer, keypairs = await self._ledger.signing([operation])
+        (await self._client.transact([operation], payer, keypairs, timeout_s=_NO_LIMIT_S)).check()
+
+    async def cast_votes(self, identifier: bytes) -> None:
+        """Vote yes for each voter of an open proposal that has not voted, and whose key is here.
+
+        Raises ``Refused`` if all these votes fail, such as for their fees.
         """
         told = (await self._client.proposal(identifier=identifier)).statement
         votes: list[TransactionIntent] = []
@@ -73,8 +101,19 @@ class Voters:
                 vote = CastVote(voter.account, identifier, (1,))
                 with suppress(InvalidInput):  # Its key is not here.
                     votes.append(TransactionIntent([vote], *await self._ledger.signing([vote], payer=self.proposer)))
-        if votes:  # Those that come after the decision are refused, so only the proposal tells the result.
+        if votes:
             await self._client.execute_intents(votes, _NO_LIMIT_S)
+        outcomes = [vote.outcome for vote in votes if vote.outcome]
+        if outcomes and not any(each.code in _HARMLESS_REASONS for each in outcomes):
+            outcomes[0].check()
+
+    async def enact(self, identifier: bytes) -> ProposalLine:
+        """Cast the missing votes, and wait until the proposal is enacted.
+
+        Raises P2PLedgerError ``proposal_pending`` if it waits for other voters or a long time lock, and
+        ``proposal_failed`` if it has ended otherwise.
+        """
+        await self.cast_votes(identifier)
         while True:
             told = (await self._client.proposal(identifier=identifier)).statement
             line = told.proposal

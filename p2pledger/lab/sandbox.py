@@ -48,6 +48,7 @@ from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, F
 from p2pledger.primitives.applications.code import require_votable
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.retired_rules import refuse_founding
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
@@ -126,6 +127,7 @@ class Sandbox(Chain):
             rules=convert_integer(rules),
             application=genesis_entry(code, callers) if code else None,
         )
+        refuse_founding(genesis.check().rules)
         super().__init__(genesis, node_key, application=code)
         self._twin = Twin() if check_determinism else None
         if code is not None:

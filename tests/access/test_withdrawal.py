@@ -152,11 +152,11 @@ class Interfaces:
 
 @pytest.mark.quick_cases("closed")
 @pytest.mark.parametrize(
-    ("is_closed", "rules"),
-    [(False, 6), (True, 7), (False, 8), (True, 8)],
+    ("is_closed", "has_guests"),
+    [(False, False), (True, False), (False, True), (True, True)],
     ids=["open", "closed", "guests_of_open", "guests_of_closed"],
 )
-async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_path):
+async def test_withdrawn_access_ends_on_every_interface(is_closed, has_guests, tmp_path):
     members = [*REGULATORS, MemberPlan(VENUE, ("venue",))]
     cluster = Cluster(
         [NODE],
@@ -165,8 +165,7 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
         processes=False,
         directory=tmp_path / "net",
         index=True,
-        rules=rules,
-        overrides={"party_access": int(rules >= 8)},
+        overrides={"party_access": int(has_guests)},
     )
     async with cluster, trio.open_nursery() as nursery:
         key, account, admin = cluster.consortium.keypair, cluster.consortium.account, await cluster.ledger("CSRC")
@@ -205,7 +204,7 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
         guarded = {"guardians": ["CCDC"], "threshold": 1, "lock_hours": 1, "may_suspend": True}
         guardians = [("set_recovery", {"account": name, **guarded}) for name in ("broker-3", "broker-4")]
         (await admin.all_of([*opening(), *authorised, *guardians])).check()
-        investors = {name: Keypair.from_seed(os.urandom(32)) for name in ("Ida", "Eve") if rules >= 8}
+        investors = {name: Keypair.from_seed(os.urandom(32)) for name in ("Ida", "Eve") if has_guests}
         for name, own in investors.items():
             made = (await admin.do("open", opener=NODE, policy=f"1 of {own.public_key.hex()}")).check().made
             entry = {"sponsor": NODE, "party": made, "name": name, "country": "NO", "roles": "investor"}

@@ -95,16 +95,15 @@ def test_a_connection_that_missed_a_restore_pays_again(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rules", [7, 8])
-def test_a_command_warns_of_an_old_repeat(p2pledger, caplog, rules):
-    with sync.Cluster(1, seed=7, processes=False, index=False, rules=rules) as cluster:
+def test_a_command_warns_of_an_old_repeat(p2pledger, caplog):
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
         first = cluster.ledger().transfer(*PAYMENT, 1, once="K")
-        for is_repeat in True, rules == 7:
+        for is_repeat in True, False:
             cluster.advance("3d")
             done = p2pledger("tx", "transfer", *PAYMENT, 1, "--once", "K", "--json", "-d", cluster.directory)
             assert (done.values["is_repeat"], time_text(first.time_ms) in done.talk) == (is_repeat, is_repeat)
         assert cluster.ledger().transfer(*PAYMENT, 1, once="K").is_repeat
-        assert ("'K' repeats" in caplog.text) == (rules == 7)
+        assert "'K' repeats" not in caplog.text
 
 
 @pytest.mark.slow

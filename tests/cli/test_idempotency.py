@@ -6,7 +6,7 @@ from decimal import Decimal
 import pytest
 import trio
 
-from p2pledger import Client, InvalidInput, P2PLedgerError, Reason, RequestFailed, sync
+from p2pledger import Client, InvalidInput, Reason, RequestFailed, sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.sending.idempotency import request_digest
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
@@ -173,25 +173,6 @@ async def test_an_outbox_finishes_a_repeat_and_keeps_its_first_outcome(tmp_path)
         later.client.keep_outbox(tmp_path / "outbox")
         assert later.client.has_signed("K")
         assert (await later.do("place_offer", **OFFER, expires_ms="1h", once="K")).made == first.made
-
-
-@pytest.mark.slow
-def test_a_connection_refuses_keys_under_older_rules_and_notices_the_upgrade(p2pledger, tmp_path):
-    with sync.Cluster(1, seed=7, processes=False, index=False, rules=6, overrides={"epoch_blocks": 16}) as cluster:
-        ledger, terms = cluster.ledger(), ("broker-1", "broker-2", CASH, 1)
-        assert "rules version 7" in p2pledger("tx", "transfer", *terms, "--once", "U", "-d", cluster.directory).talk
-        before = ledger.holdings("broker-1")
-        with pytest.raises(InvalidInput, match="needs rules version 7"):
-            ledger.transfer(*terms, once="U")
-        with pytest.raises(P2PLedgerError, match="needs rules version 7"):
-            ledger.each_of([transfer_call(once="V")])
-        assert (ledger.holdings("broker-1"), ledger.client.unfinished) == (before, {})
-        file = tmp_path / "rules.json"
-        for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
-            assert p2pledger("network", "rules", *step, "-d", cluster.directory).code == 0
-        for _ in range(60):
-            ledger.transfer(*terms).check()
-        assert ledger.transfer(*terms, once="U").check() == cluster.ledger().transfer(*terms, once="U")
 
 
 @pytest.mark.slow

@@ -4,7 +4,7 @@ The expected bytes are written here from the ABI specification, and the program 
 """
 
 import json
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from decimal import Decimal
 from hashlib import sha256
@@ -283,23 +283,18 @@ def test_nested_lists_as_long_as_a_call_may_be(desk, ledger, web):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("rules", "index"), [(6, False), (5, False), (5, True)])
-def test_a_long_result_is_proved_or_omitted_but_never_guessed(rules, index):
-    with sync.Cluster(1, seed=7, processes=False, index=index, rules=rules) as cluster:
+def test_a_long_result_is_proved_or_omitted_but_never_guessed():
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
         ledger = cluster.ledger()
         desk = ledger.deploy_program("broker-1", compile_source(DESK.encode(), "desk")).check().made
         called = ledger.call_program("broker-2", desk, "grid", [[[1] * 8]]).check()
-        assert (called.result, called.is_result_omitted) == (
-            ([[1] * 8], False) if rules == 6 or index else (None, True)
-        )
+        assert (called.result, called.is_result_omitted) == ([[1] * 8], False)
         stamped = ledger.call_program("broker-2", desk, "stamped").check()
         assert stamped.is_result_omitted or stamped.result[-1] == stamped.height
         raw = asm.creation(asm.invoke(1, "f()")).hex()
-        with pytest.raises(InvalidInput, match="needs ecrecover"):
-            ledger.do("deploy_program", by="broker-1", name="raw", bytecode=raw)
+        assert "ecrecover" in ledger.do("deploy_program", by="broker-1", name="raw", bytecode=raw).rule
         later = asm.creation(asm.invoke(asm.SYSTEM, "final_price(address,string,uint256,uint256)")).hex()
-        with pytest.raises(InvalidInput, match="needs the ledger function") if rules == 5 else nullcontext():
-            ledger.do("deploy_program", by="broker-1", name="later", bytecode=later).check()
+        ledger.do("deploy_program", by="broker-1", name="later", bytecode=later).check()
 
 
 @pytest.mark.slow

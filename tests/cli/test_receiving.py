@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from p2pledger import InvalidInput, Reason, Transfer, asset_id, connect, sync
+from p2pledger import InvalidInput, Transfer, asset_id, connect, sync
 from p2pledger.client.api.reading.account_statement import account_statement
 from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.node import Node
@@ -228,9 +228,3 @@ def test_a_reference_is_never_clipped_or_dropped(cluster, p2pledger):
             cluster.ledger().transfer(*PAYMENT, **options)
     done = p2pledger("tx", "transfer", *PAYMENT, "--reference", "x" * 65, "-d", cluster.directory)
     assert (done.code, "64 bytes" in done.talk) == (2, True), done
-
-
-@pytest.mark.slow
-def test_version_7_refuses_a_reference():
-    with sync.Cluster(1, seed=7, processes=False, index=False, rules=7) as cluster:
-        assert cluster.ledger().transfer(*PAYMENT, reference="x").reason is Reason.NOT_IN_FORCE

@@ -10,11 +10,11 @@ from p2pledger.cluster.approving import approve
 from p2pledger.cluster.rules import lay_out, rules_standing
 from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from p2pledger.services.importing.market import Market
 from tests.cli.commands import Command
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("retired_rules_everywhere")
 def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Command, tmp_path: Path) -> None:
     place, file = ("--directory", tmp_path / "ledger"), tmp_path / "rules.json"
     up = p2pledger("cluster", "up", "--detach", "--no-explorer", "--seed", 7, "--validators", 2, "--rules", 1, *place)
@@ -62,6 +62,7 @@ def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Comman
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("retired_rules_everywhere")
 def test_the_disclosure_states_a_scheduled_version(p2pledger: Command, tmp_path: Path) -> None:
     place, file = ("--directory", tmp_path / "ledger"), tmp_path / "rules.json"
     options = ("--detach", "--no-explorer", "--index", "--validators", 1, "--rules", 4)
@@ -76,6 +77,7 @@ def test_the_disclosure_states_a_scheduled_version(p2pledger: Command, tmp_path:
         assert p2pledger("cluster", "down", *place).code == 0
 
 
+@pytest.mark.usefixtures("retired_rules")
 async def test_a_network_without_blocks_has_the_rules_of_its_genesis(tmp_path: Path) -> None:
     async with Cluster(1, seed=7, directory=tmp_path / "ledger", opening=False, rules=4, processes=False):
         standing = await rules_standing(RemoteNetwork(tmp_path / "ledger"))
@@ -83,6 +85,7 @@ async def test_a_network_without_blocks_has_the_rules_of_its_genesis(tmp_path: P
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("retired_rules")
 async def test_the_last_block_of_version_1_is_followed_by_the_version_of_the_file(tmp_path: Path) -> None:
     directory = tmp_path / "ledger"
     async with Cluster(1, seed=7, directory=directory, rules=1, processes=False, overrides={"epoch_blocks": 1}):
@@ -93,6 +96,4 @@ async def test_the_last_block_of_version_1_is_followed_by_the_version_of_the_fil
         assert (await rules_standing(remote)).in_force == 1, "no validator has approved"
         lay_out(approve(proposal, tmp_path / "rules.json", "CCDC", directory), directory)
         after = await rules_standing(remote)
-        async with remote.connect() as client:
-            await (market := Market(remote, client)).load()
-    assert (after.in_force, after.to_come, market.rules_version) == (NEWEST_RULES, (), NEWEST_RULES)
+    assert (after.in_force, after.to_come) == (NEWEST_RULES, ())

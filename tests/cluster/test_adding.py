@@ -162,8 +162,6 @@ async def test_a_refused_addition_leaves_nothing(tmp_path):
         await cluster.kill("CSDC")
         assert await refusal("Alpha") == "no_quorum"
         assert (sorted((tmp_path / "keys").iterdir()), list(tmp_path.glob("spare/*"))) == (keys, [])
-    async with small(rules=3, opening=False) as cluster:
-        assert await refusal("Alpha") == "old_rules"
 
 
 @pytest.mark.slow

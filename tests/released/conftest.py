@@ -18,8 +18,8 @@ def run(p2pledger):
 
 
 @pytest.fixture
-def start(run):
-    """Start a stored cluster, which runs until the test ends."""
+def start(run, retired_rules_everywhere):
+    """Start a stored cluster, which keeps its rules and runs until the test ends."""
     started = []
 
     def start(directory):

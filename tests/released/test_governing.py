@@ -1,17 +1,14 @@
-"""A cluster that an earlier version stored is governed by vote. One under rules version 1 gets the newest first."""
+"""A cluster that a release stored leaves retired rules when it starts, keeps its holdings, trades and is governed."""
 
 import pytest
 import trio
 
-from p2pledger.client.access.consortium import load_genesis
 from p2pledger.cluster.local import Cluster
-from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.lab.load.chain import wait_agreement
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
-from tests.polling import await_until
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from tests.released.answers import answer_faults
 from tests.released.history import NEWEST_RULES_OF, RELEASED
-from tests.released.stored import unpacked
-from tests.sizes import sized
+from tests.released.stored import facts_in, unpacked
 
 QUORUM = ("CCDC", "CSDC", "VENUE-A")
 SHARE = "CNE100000007@CSDC"
@@ -22,10 +19,11 @@ change = [{ do = "set_parameter", name = "block_bytes", value = 8388608 }, { do 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", sized(RELEASED[1:], full=RELEASED))  # The first needs a thousand empty blocks.
-async def test_a_stored_cluster_is_governed(commit, tmp_path, p2pledger):
-    directory = unpacked(commit, "simplex", tmp_path)
-    genesis, rules, proposal = load_genesis(directory), tmp_path / "rules.json", tmp_path / "proposal.toml"
+@pytest.mark.parametrize("commit", RELEASED)
+async def test_a_stored_cluster_upgrades_trades_and_is_governed(commit, tmp_path, p2pledger):
+    directory, proposal = unpacked(commit, "simplex", tmp_path), tmp_path / "proposal.toml"
+    stored = {words: told for words, told in facts_in(directory)["answers"].items() if "positions" in words}
+    assert len(stored) == 4
     proposal.write_text(PROPOSAL, encoding="utf-8")
 
     async def run(*words, fails=False):
@@ -34,20 +32,12 @@ async def test_a_stored_cluster_is_governed(commit, tmp_path, p2pledger):
         return done.values
 
     async with Cluster(directory=directory, processes=False) as cluster:
+        expected = 9 if NEWEST_RULES_OF[commit] == 9 else NEWEST_RULES
+        assert (await run("network", "rules", "show"))["in_force"] == expected
+        for words, told in stored.items():
+            now = await run("account", "positions", words.split()[-1])
+            assert not list(answer_faults(told["lines"], now["lines"], words))
         held = (await run("holdings", "broker-1"))["holdings"]
-        assert (await run("network", "rulebook"))["rules"]["network"]["rules_version"] == {
-            "value": NEWEST_RULES_OF[commit]
-        }
-        if NEWEST_RULES_OF[commit] == FIRST_RULES:
-            assert "not_in_force" in str(await run("network", "proposal", "make", proposal, "--by", "CCDC", fails=True))
-            # `rules propose` would name the epoch after the next one: a thousand more empty blocks.
-            RulesProposal(genesis.network_id, NEWEST_RULES, 1).save(rules)
-            for validator in QUORUM:
-                await run("network", "rules", "approve", rules, validator)
-            height = (await run("network", "rules", "submit", rules))["from_height"]
-            async with cluster.connect() as client:  # `wait_agreement` opens a session for each question.
-                await await_until(client.final_height, lambda final: final >= height, timeout_s=600, interval_s=0.2)
-            await wait_agreement(cluster, 60, height)
 
         await run("network", "proposal", "make", proposal, "--by", "CCDC")
         for member in QUORUM:
@@ -59,6 +49,9 @@ async def test_a_stored_cluster_is_governed(commit, tmp_path, p2pledger):
             }
         assert (await run("holdings", "broker-1"))["holdings"] == held
         await run("tx", "trade", "broker-1", "broker-2", SHARE, 1, "CNY@ICBC", 10)
+        left = (await run("holdings", "broker-1"))["holdings"]
+        moved = {new["asset"]: new["free"] - old["free"] for old, new in zip(held, left, strict=True) if old != new}
+        assert moved == {SHARE: -1, "CNY@ICBC": 1_000}
         refused = await run("tx", "trade", "broker-1", "broker-8", SHARE, 1, "CNY@ICBC", 10, fails=True)
         assert refused["reason"] == "expelled"
     assert (await run("verify"))["ok"]

@@ -147,6 +147,7 @@ def test_a_public_key_file_has_the_session_key_of_its_node(facts, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASED[4:])
+@pytest.mark.usefixtures("retired_rules")
 def test_an_interrupted_key_rotation_is_finished_with_its_keys(facts):
     with sync.Cluster(directory="rotating", processes=False):
         rotation = rotate_key(Path("rotating"), "broker-1", overlap_s=0)
@@ -170,15 +171,6 @@ def test_an_outbox_has_its_outcome_and_its_unsent_transaction(facts):
         assert (settled.id.hex(), settled.outcome.height) == (facts["outbox"]["T-1"], facts["outbox"]["height"])
         assert (unsent.id.hex(), unsent.outcome) == (facts["outbox"]["T-2"], None)
         assert list(outbox.transactions) == [unsent.id]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASED[3:4])
-def test_a_stored_outbox_answers_a_repeat_under_rules_without_keys(facts):
-    """A new key is refused there, so only the stored entry can give this answer."""
-    with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned", outbox="broker.outbox") as ledger:
-        outcome = ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
-    assert outcome.id.hex() == facts["outbox"]["T-1"]
 
 
 @pytest.mark.slow
@@ -256,8 +248,6 @@ def test_unfinished_work_is_finished_on_the_stored_cluster(facts, run, start):
     traded = facts["trade"]["height"]
     assert [bonds(run, "broker-2", options=f"--at {height}") for height in (traded - 1, traded)] == [0, 50]
     assert run(f"proof light holding broker-2 {BOND} --state light.state")["free"] == facts["light"]["free"]
-    run("message in sell.xml --as broker-1")
-    assert len(run("instruction list")["lines"]) == 1
 
     run("draft sign trade.draft broker-4")
     run("draft send trade.draft")
@@ -268,6 +258,10 @@ def test_unfinished_work_is_finished_on_the_stored_cluster(facts, run, start):
             outcome = ledger.transfer("broker-7", "broker-8", BOND, amount, once=name).check()
             assert outcome.id.hex() == facts["outbox"][name]
     assert bonds(run, "broker-8") == 17 + 19
+
+    run("network rules upgrade --wait")
+    run("message in sell.xml --as broker-1")
+    assert len(run("instruction list")["lines"]) == 1
 
     run("cluster restore traded")
     assert (bonds(run, "broker-2"), bonds(run, "broker-8")) == (50, 0)

@@ -128,6 +128,7 @@ def test_the_list_of_newest_votes_reveals_a_lost_vote(facts, has_list):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("retired_rules")
 def test_a_crashed_node_keeps_its_transfers_and_settles(facts):
     with sync.Cluster(directory="crashed", processes=False) as cluster:
         ledger = cluster.ledger()
@@ -316,6 +317,7 @@ def test_purses_have_their_notes_claims_and_payments(facts):
         *((release, "notes-v3", "replica-v3", 3) for release in RELEASED[4:]),
     ],
 )
+@pytest.mark.usefixtures("retired_rules")
 async def test_a_replica_resumes_with_its_state_its_keys_and_its_digests(facts, name, directory, version):
     """A state machine of version 0 has snapshot format 1, and any other has format 2."""
     channel = {"owner": "broker-1", "channel": name, "by": "broker-2", "checkpoint_every": 2, "version": version}

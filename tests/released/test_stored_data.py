@@ -46,6 +46,7 @@ def with_corrected_deadlines(answer):
         for case in product(RELEASED, ENGINES)
     ],
 )
+@pytest.mark.usefixtures("retired_rules_everywhere")
 def test_a_stored_cluster_opens_and_settles_on(engine: str, release: str, tmp_path: Path, p2pledger: Command) -> None:
     directory = unpacked(release, engine, tmp_path)
     place = ("--json", "--directory", directory)

@@ -97,8 +97,7 @@ def test_an_existing_side_is_corrected_and_keeps_its_account(market):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("market", "omits_fees"), [({"rules": 8}, False), ({}, True)], indirect=["market"])
-def test_doubtful_affirmations_are_refused(market, omits_fees, p2pledger):
+def test_doubtful_affirmations_are_refused(market, p2pledger):
     target = market.buy("B-1", 7, reference="C-1")
     for by in (SELLER, CUSTOMER):
         market.sell("S-1", 9, by)
@@ -114,11 +113,8 @@ def test_doubtful_affirmations_are_refused(market, omits_fees, p2pledger):
     market.refuses("already instruction", target, "old")
     assert p2pledger("network", "readers", "close", "-d", market.cluster.directory).code == 0
     with_fee = market.buy("B-3", 3, legs=[*legs(3), f"{BUYER},broker-4,{CASH},1.00"])
-    if omits_fees:
-        market.affirm(with_fee, "NEW")
-    else:
-        market.refuses("hidden fees", with_fee, "NEW")
-    assert market.settle() == (5 if omits_fees else 2, 0)
+    market.affirm(with_fee, "NEW")
+    assert market.settle() == (5, 0)
 
 
 @pytest.mark.slow
@@ -172,17 +168,6 @@ def test_the_firm_acts_on_the_sides_of_its_sub_accounts(market):
     for name, on in ("s-1", True), ("S-4", True), ("S-4", False):
         act.set_hold(instruction=name, party=SELLER, on=on).check()
     assert market.settle() == (4, 4)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("market", [{"rules": 7}], indirect=True)
-def test_version_7_needs_the_accounts_that_the_counterparty_names(market):
-    market.sell("S-1", 7, CUSTOMER)
-    market.refuses("same accounts", market.buy("B-1", 7), "S-1")
-    market.sell("S-2", 3)
-    market.affirm(market.buy("B-2", 2), "S-2")
-    market.affirm(market.buy("B-3", 1), "S-3")
-    assert market.settle() == (3, 0)
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 import trio
 
-from p2pledger import InvalidInput, connect
+from p2pledger import connect
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.preparing.own_sides import correction_if_rejected
 from p2pledger.client.api.preparing.places import StatedPlace, read_place
@@ -281,18 +281,3 @@ async def test_a_side_omits_the_other_firms_commission(cluster, tmp_path, p2pled
         (await seller.ledger.transfer(SELLER, BUYER, CASH, "0.01")).check()
         confirmation = await buyer.run("message", "out", "confirmation", "B-7")
         assert re.findall("<(?:Unit|Amt [^>]*)>([0-9.]+)", confirmation.data) == ["7", "70.00"], confirmation.talk
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("cluster", [{"rules": 8}], indirect=True)
-async def test_older_rules_ignore_a_messages_place_and_refuse_the_options(cluster, tmp_path, p2pledger):
-    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
-        assert await message(seller, "S-1", 7, "XOFF") == ("entered", True)
-        await capture(buyer, "B-1", 7, "accepted, matched", LastMkt=VENUE)
-        refused = await enter(seller, "S-2", 8, "--venue", VENUE)
-        assert (refused.code, "venue needs rules version 9" in refused.talk) == (2, True)
-        await enter(seller, "S-2", 8)
-        with pytest.raises(InvalidInput, match="otc needs rules version 9"):
-            await seller.ledger.market.correct_instruction(instruction="S-2", by=SELLER, otc=True)
-        with pytest.raises(InvalidInput, match="otc needs rules version 9"):
-            await seller.ledger.each_of([("instruct", side(seller, "S-3", 1, otc=True))])

@@ -117,12 +117,7 @@ async def test_sides_report_the_venues_trade_that_settled_in_parts(cluster, tmp_
         assert [row["quantity"] for row in csv.DictReader(feed.data.splitlines())] == ["7"]
 
 
-@pytest.mark.parametrize(
-    ("cluster", "text", "status"),
-    [({"rules": 8}, "already matched a trade with this reference", 1), ({}, "its firms decide", 0)],
-    indirect=["cluster"],
-)
-async def test_a_venue_is_told_that_the_firms_have_matched_its_trade(cluster, text, status, tmp_path, p2pledger):
+async def test_a_venue_is_told_that_the_firms_have_matched_its_trade(cluster, tmp_path, p2pledger):
     async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
         await sell(seller, 7)
         await buy(buyer, "B-1", 7, 0, "accepted, matched")
@@ -131,7 +126,7 @@ async def test_a_venue_is_told_that_the_firms_have_matched_its_trade(cluster, te
     tenant = site.tenant("VENUE-A", session("FEED", [SELLER, BUYER], ["trade_capture"]), assets=[BOND, CASH])
     async with site.gateway(tenant), site.trader("FEED", "VENUE-A") as feed:
         feed.trade("TRADE-1", {"Side": 1, "Account": BUYER}, {"Side": 2, "Account": SELLER}, Symbol=BOND)
-        await feed.expect("AR", text, TrdRptStatus=status)
+        await feed.expect("AR", "its firms decide", TrdRptStatus=0)
 
 
 async def test_a_side_with_a_cash_account_is_linked_to_a_settled_trade(cluster, tmp_path, p2pledger):

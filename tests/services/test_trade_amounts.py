@@ -157,19 +157,6 @@ async def test_fix_refuses_or_logs_an_unknown_face_value(office, tmp_path, caplo
     assert caplog.text.count("so 1 is assumed") == 1
 
 
-async def test_a_released_session_keeps_its_notation_under_rules_version_6(tmp_path):
-    sides = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
-    async with (
-        p2pledger.Cluster(1, seed=7, index=True, processes=False, rules=6) as cluster,
-        p2pledger.connect(cluster.directory) as ledger,
-    ):
-        site = Site(cluster.directory, tmp_path, ledger)
-        tenant = site.tenant("broker-1", session("OLD", ["broker-1"], ["trade_capture"]))
-        async with site.gateway(tenant), site.trader("OLD", "broker-1") as trader:
-            trader.trade("A", *sides, Symbol=BOND, LastQty=1_000, LastPx="100.25", PriceType=1)
-            await trader.expect("AR", TrdRptStatus=0)
-
-
 @pytest.mark.parametrize("seed", range(4))
 async def test_every_notation_gives_the_same_legs(office, tmp_path, seed):
     t = draw(seed)

@@ -1,7 +1,8 @@
-"""p2pledger network rules: show the rules version in force, and activate the next with the approval of a quorum.
+"""p2pledger network rules: show the rules version in force, and activate a later one.
 
-A change is passed around as a file: *propose* writes it, each validator signs it with *approve*, and *submit* sends it.
-Rules version 1 has no transaction for this, so there *submit* copies the file into the directories of the nodes.
+Each member runs *upgrade*. For node keys that are offline, an activation is passed around as a file instead: *propose*
+writes it, each validator signs it with *approve*, and *submit* sends it. Rules version 1 has no transaction for this,
+so there *submit* copies the file into the directories of the nodes.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import typer
 from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import DirectSending
 
 if TYPE_CHECKING:
@@ -40,25 +41,36 @@ def show(common: Common) -> None:
 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.rules import rules_standing
-    from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
 
     remote = RemoteNetwork(common.directory)
     standing = trio.run(rules_standing, remote, common.node)
-    blocks = remote.consortium.genesis.parameters.epoch_blocks
     if common.as_json:
-        values = {
-            "height": standing.height,
-            "epoch": standing.epoch,
-            "epoch_blocks": blocks,
-            "in_force": standing.in_force,
-            "known": NEWEST_RULES,
-            "activated": [
-                {"version": version, "epoch": epoch, "from_height": epoch * blocks + 1}
-                for version, epoch in standing.to_come
-            ],
-        }
-        emit("p2pledger.rules/1", values)
-        return
+        emit("p2pledger.rules/1", _standing_values(standing, remote.consortium))
+    else:
+        _print_standing(standing, remote.consortium)
+
+
+def _standing_values(standing: RulesStanding, consortium: Consortium) -> dict[str, Any]:
+    from p2pledger.primitives.chain.versions import NEWEST_RULES
+
+    blocks = consortium.genesis.parameters.epoch_blocks
+    return {
+        "height": standing.height,
+        "epoch": standing.epoch,
+        "epoch_blocks": blocks,
+        "in_force": standing.in_force,
+        "known": NEWEST_RULES,
+        "activated": [
+            {"version": version, "epoch": epoch, "from_height": epoch * blocks + 1}
+            for version, epoch in standing.to_come
+        ],
+    }
+
+
+def _print_standing(standing: RulesStanding, consortium: Consortium) -> None:
+    from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
+
+    blocks = consortium.genesis.parameters.epoch_blocks
     print(f"in force   {standing.in_force}")
     for version, epoch in standing.to_come:
         print(f"activated  {version} from height {epoch * blocks + 1:,} on (epoch {epoch:,})")
@@ -70,6 +82,56 @@ def show(common: Common) -> None:
             "this release does not support the scheduled version, so its nodes will stop before that height; install "
             "a newer one"
         )
+
+
+@app.command()
+@command
+def upgrade(
+    to: Annotated[
+        int | None, typer.Option("--to", metavar="VERSION", help="The version to reach.", show_default="the newest")
+    ] = None,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until that version is in force.")] = False,
+    accept_risk: AcceptRiskOption = False,
+    *,
+    common: Common,
+) -> None:
+    """Vote for the newest rules, through all versions in between. Each voting member runs this once.
+
+    Upgrade every node first. The command signs with the keys in the directory, and is safe to repeat. Under rules
+    versions 1 and 3 it waits until a quorum of validators has run it.
+
+    \b
+    Example: p2pledger network rules upgrade -d alpha
+    """
+    import trio
+
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.cluster.upgrading import Upgrade
+    from p2pledger.primitives.chain.retired_rules import is_retired
+    from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
+    from p2pledger.primitives.errors import InvalidInput
+
+    target, choices = NEWEST_RULES if to is None else to, [each for each in RULES_VERSIONS if not is_retired(each)]
+    if target not in choices:
+        hint = f"Choose {' or '.join(map(str, choices))}"
+        raise InvalidInput(f"a network cannot be upgraded to rules version {target}", hint=hint, code="usage")
+    remote = RemoteNetwork(common.directory)
+
+    async def run() -> tuple[str, RulesStanding]:
+        async with remote.connect(node=common.node) as client:
+            step = Upgrade(remote, client, target, say)
+            if obstacle := await step.vote():
+                say(obstacle)
+            if wait:
+                await step.wait_until_in_force()
+            return "" if wait else obstacle, await step.standing()
+
+    with risk_scope(accept_risk):
+        obstacle, standing = trio.run(run)
+    if common.as_json:
+        emit("p2pledger.rules.upgrade/1", {**_standing_values(standing, remote.consortium), "waits_for": obstacle})
+    else:
+        _print_standing(standing, remote.consortium)
 
 
 @app.command()
@@ -96,21 +158,19 @@ def propose(
 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.rules import rules_standing
-    from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
     from p2pledger.engine.server.rules_file import RulesProposal
     from p2pledger.primitives.chain.versions import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
 
     remote = RemoteNetwork(common.directory)
     standing = trio.run(rules_standing, remote, common.node)
-    newest = max([standing.in_force, *(version for version, _ in standing.to_come)])
-    if newest >= NEWEST_RULES:
+    if standing.newest >= NEWEST_RULES:
         raise InvalidInput(
-            f"there is no rules version after {newest}",
+            f"there is no rules version after {standing.newest}",
             why=f"this release supports versions up to {NEWEST_RULES}",
             code="no_newer_rules",
         )
-    earliest = max([standing.epoch + EPOCHS_AHEAD, *(since + 1 for _, since in standing.to_come)])
+    earliest = standing.earliest_epoch
     if epoch is not None and epoch < earliest:
         raise InvalidInput(
             f"epoch {epoch} is too early", hint=f"The earliest possible epoch is {earliest}", code="bad_epoch"
@@ -200,7 +260,7 @@ def submit(
         say(f"--payer {payer} has no effect: under rules version 1 the nodes read a file, and no transaction is sent")
     require_quorum(proposal, standing)
     names = [] if sending.simulate else lay_out(proposal, sending.directory)
-    height = proposal.epoch * remote.consortium.genesis.parameters.epoch_blocks + 1
+    height = max(proposal.epoch, standing.epoch + 1) * remote.consortium.genesis.parameters.epoch_blocks + 1
     if sending.as_json:
         values = {"version": proposal.version, "epoch": proposal.epoch, "from_height": height, "nodes": names}
         emit("p2pledger.rules.submitted/1", values)

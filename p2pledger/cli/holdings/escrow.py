@@ -22,7 +22,7 @@ def secret(
     escrow: Annotated[str, typer.Argument(metavar="ESCROW", help="The escrow's identifier, or a unique prefix of it.")],
     query: Query,
 ) -> None:
-    """Show the status of a hash-locked escrow, and its secret once it is claimed or fulfilled (rules version 5)."""
+    """Show the status of a hash-locked escrow, and its secret once it is claimed or fulfilled."""
     from p2pledger.client.api.preparing.references import resolve_identifier
 
     async def ask(client: Queries, _: Names) -> Viewed[HashLock]:

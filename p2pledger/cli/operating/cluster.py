@@ -60,7 +60,8 @@ def up(
     ready_fd: ReadyFdOption = -1,
     as_json: JsonOption = False,
     rules: Annotated[
-        int | None, typer.Option("--rules", help="The rules version of a new ledger; by default the newest.")
+        int | None,
+        typer.Option("--rules", help="The rules version of a new ledger, 9 or later; by default the newest."),
     ] = None,
     scenario: Annotated[
         str,
@@ -299,6 +300,16 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
     if state.seed is not None:
         _warn_of_dev_keys(state.seed)
     _show(state, directory, as_json, {})
+    _warn_of_rules(directory)
+
+
+def _warn_of_rules(directory: Path) -> None:
+    import trio
+
+    from p2pledger.cluster.rules import fetch_upgrade_notice
+
+    if notice := trio.run(fetch_upgrade_notice, directory):
+        say(f"warning: {notice}")
 
 
 def _warn_of_dev_keys(seed: int) -> None:
@@ -479,6 +490,7 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
         raise InvalidInput("this cluster was never started", where=str(directory), code="not_running")
     heights = trio.run(fetch_node_heights, directory, state) if state.supervisor.is_alive else {}
     _show(state, directory, as_json, heights, trio.run(states_of, directory))
+    _warn_of_rules(directory)
     for node in state.orphaned_nodes:
         assert node.process is not None
         say(f"left behind by an earlier run: {node.name}, process {node.process.pid}; end it with cluster down")

@@ -338,6 +338,8 @@ def status(
                 ("skipped as" if skipped else "+skipped as", lambda peer: skipped.get(peer.name, "")),
             )
             print(f"\n{shown}")
+    if health.rules_notice:
+        warn(health.rules_notice)
     if not is_ok:
         raise SystemExit(1)
 

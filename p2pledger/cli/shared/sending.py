@@ -204,15 +204,14 @@ async def with_key(
 ) -> Transaction:
     """Return the transaction with the key of ``--once``, if that is given.
 
-    Raises InvalidInput under older rules, or if an approval request has the key.
+    Raises InvalidInput if an approval request has the key.
     """
-    from p2pledger.client.api.sending.idempotency import attach_key, require_enforced_keys
+    from p2pledger.client.api.sending.idempotency import attach_key
     from p2pledger.client.api.sending.key_routes import require_not_requested
     from p2pledger.client.api.sending.outbox import digest_of
 
     if not once:
         return transaction
-    await require_enforced_keys(client)
     await require_not_requested(client, [(transaction.fee_payer, once)])
     call, limits = (once, request, content or digest_of(transaction.operations)), client.genesis.parameters
     return attach_key(

@@ -51,6 +51,6 @@ def describe_access(profile: str, parameters: Parameters, *, is_closed: bool) ->
         issuing = AccessSetting("issuing", effect, remedy, is_exposed=True)
     investors = AccessSetting("investors", "any key connects" if is_public else "connect with their own keys")
     if not parameters.party_access and not is_public:
-        remedy = "to admit them, from rules version 8 on: p2pledger network proposal make --set party_access=1"
+        remedy = "to admit them: p2pledger network proposal make --set party_access=1"
         investors = AccessSetting("investors", "cannot connect unless they are members", remedy)
     return [reading, issuing, investors]

@@ -24,6 +24,7 @@ from p2pledger.engine.directory.config import GENESIS_FILE, ServerConfig, load_k
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.retired_rules import refuse_founding
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.deferred import dataclass
@@ -121,6 +122,7 @@ class Consortium:
             with_overrides,
         )
 
+        refuse_founding(rules)
         profile, engine = resolve_profile_and_engine(profile, engine)
         names = validator_names(validators, has_market=has_market) if isinstance(validators, int) else tuple(validators)
         for validator in names:

@@ -35,6 +35,7 @@ from p2pledger.primitives.chain.genesis import (
     founding_defaults,
 )
 from p2pledger.primitives.chain.parameters import Parameters, reject_vote_only_parameters, unused_parameter_warnings
+from p2pledger.primitives.chain.retired_rules import refuse_founding
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.deferred import dataclass
@@ -179,9 +180,12 @@ class FoundingFile:
 
     @classmethod
     def load_for_signing(cls, path: Path) -> FoundingFile:
-        """Load a file. Raises BadConfiguration ``setting_missing`` if it omits a setting that founders must choose."""
+        """Load the file of a new network.
+
+        Raises InvalidInput ``old_rules``, or BadConfiguration ``setting_missing`` if it omits a founders' choice.
+        """
         founding = cls.of(values := read_toml(path, "founding file"), str(path))
-        rules = values.get("rules", NEWEST_RULES)
+        refuse_founding(rules := values.get("rules", NEWEST_RULES))
         defaults = founding_defaults(founding.profile, founding.engine, rules, founding.application)
         missing = {name: value for name, value in defaults.items() if name not in values.get("parameters", {})}
         present = {name: getattr(founding.parameters, name) for name in missing}
@@ -194,7 +198,7 @@ class FoundingFile:
                 where=str(path),
                 why=f"the network would have {omitted}",
                 hint=f"For a new network, add {safe} (rules at the top, the others under [parameters]). "
-                "To keep the signatures that founders have already made, state the former values instead",
+                "To keep the signatures that founders have already made, state the former parameters instead",
                 code="setting_missing",
             )
         return founding

@@ -33,7 +33,7 @@ from p2pledger.client.api.preparing.fast_path import (
 from p2pledger.client.api.preparing.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.preparing.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
 from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
-from p2pledger.client.api.preparing.places import require_places_in_force
+from p2pledger.client.api.preparing.places import require_one_place
 from p2pledger.client.api.preparing.references import (
     TYPED_ARGUMENTS,
     expand_references,
@@ -468,7 +468,7 @@ class LedgerBase:
             if (kind := operation_kind(name)).amends:
                 given, known = await expand_references(self.client, names, name, fields)
                 made.append(await build_amendment(self.client, kind, given, known, os.urandom(16), earlier=made))
-                await require_places_in_force(self.client, made[-1])
+                require_one_place(made[-1])
             else:
                 made.append(await self._build_operation(name, fields, names))
         made = await with_confirmed_terms(self.client, made, [fields for _, fields in plain])

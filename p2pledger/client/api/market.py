@@ -40,8 +40,8 @@ EXTRA_FIELDS: Final = {
         "own_reference": "The reference of your booking. This enters your own side for the account, with the "
         "instruction's terms, or corrects that side if it is unmatched.",
         "common_reference": "The common reference of that booking. The instruction must have the same one, or none.",
-        "venue": "The venue at which that booking's trade was made (rules version 9).",
-        "otc": "Declares that the booking's trade was made at no venue (rules version 9).",
+        "venue": "The venue at which that booking's trade was made.",
+        "otc": "Declares that the booking's trade was made at no venue.",
     }
 }
 """The optional texts that a ``Ledger`` and the commands take besides an operation's fields, with their help."""

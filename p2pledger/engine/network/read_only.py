@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.network.events import Setting
 from p2pledger.engine.network.queries import NodeStatus
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -56,6 +57,10 @@ class ReadOnlyNode(Protocol):
     def validators(self) -> Validators: ...
     @property
     def final_height(self) -> int: ...
+    @property
+    def next_rules_version(self) -> int: ...
+    @property
+    def rules(self) -> RulesVersions: ...
     @property
     def final_block(self) -> Block: ...
     @property

@@ -48,7 +48,7 @@ class RulesVersions:
     def __init__(self, spec: Chainspec, out: Outbox) -> None:
         self._spec = spec
         self._out = out
-        self._file_activation: ActivateRules | None = None
+        self.file_activation: ActivateRules | None = None
         """The activation in this node's rules file."""
         self._version_cache: tuple[bytes, int] | None = None
         """A cached version by block identifier. Caching the entry instead would keep a whole state in memory."""
@@ -62,7 +62,7 @@ class RulesVersions:
 
     def on_rules_file(self, signed: ActivateRules) -> None:
         """Apply the node's rules file, which activates the successor of rules version 1."""
-        self._file_activation = signed
+        self.file_activation = signed
         self._version_cache = self._activation_cache = self._approval_cache = None
         self._out.log("info", "rules_file", ("version", signed.version), ("epoch", signed.epoch))
 
@@ -74,7 +74,7 @@ class RulesVersions:
             return self._version_cache[1]
         assert parent.outcome is not None
         header, state = parent.block.header, parent.outcome.version
-        version = rules_version_after(header, state, self._spec, epoch=epoch, signed=self._file_activation)
+        version = rules_version_after(header, state, self._spec, epoch=epoch, signed=self.file_activation)
         if epoch is None:
             self._version_cache = parent.id, version
         return version
@@ -148,7 +148,7 @@ class RulesVersions:
             return self._activation_cache[1] if self._activation_cache is not None else None
         state, header = entry.outcome.version, entry.block.header
         if self._activation_cache is None or self._activation_cache[0] != state.generation:
-            signed = self._file_activation if self._is_approved(entry) else None
+            signed = self.file_activation if self._is_approved(entry) else None
             self._activation_cache = state.generation, next_activation(state, header.protocol_version, signed)
             if self._activation_cache[1] is not None:
                 self._warn_unsupported(*self._activation_cache[1])
@@ -164,9 +164,9 @@ class RulesVersions:
 
     def _is_approved(self, entry: Entry) -> bool:
         """Return whether a quorum of this block's validators has approved the rules file."""
-        if self._file_activation is None or entry.outcome is None:
+        if self.file_activation is None or entry.outcome is None:
             return False
         epoch = self._spec.epoch_of(entry.block.height)
         if self._approval_cache is None or self._approval_cache[0] != epoch:
-            self._approval_cache = epoch, is_approved(self._file_activation, entry.outcome.version, epoch, self._spec)
+            self._approval_cache = epoch, is_approved(self.file_activation, entry.outcome.version, epoch, self._spec)
         return self._approval_cache[1]

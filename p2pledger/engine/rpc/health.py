@@ -93,6 +93,8 @@ class Health:
     performance: tuple[PeerPerformance, ...] = ()
     seat_notice: str = ""
     """A message if the ledger has fixed the end of this validator's seat."""
+    rules_notice: str = ""
+    """A message if the rules in force are not the newest."""
 
     @property
     def is_healthy(self) -> bool:

@@ -18,7 +18,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
@@ -45,7 +45,7 @@ class Chain:
             members=tuple(Member(name, Policy.of(self._keys[name].public_key), of) for name, of in roles.items()),
             registers=(Register("CSDC", "csdc", "securities"), Register("ICBC", "icbc", "cash")),
             parameters=Parameters(replay_window=1_000_000),
-            rules=FIRST_RULES,
+            exact_parameters=True,
         ).check()
         self._spec, self._salts, self._height = Chainspec.of(genesis), 0, 0
         self.version = genesis_state(genesis)

@@ -28,7 +28,6 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
@@ -73,7 +72,7 @@ class Market:
             ),
             registers=(Register("CSDC", "csdc", "securities"), Register("ICBC", "icbc", "cash")),
             parameters=Parameters(replay_window=1_000_000, due_per_block=_PLENTY),
-            rules=FIRST_RULES,
+            exact_parameters=True,
         ).check()
         self._spec = Chainspec.of(self.genesis)
         self._height = 0
@@ -154,9 +153,10 @@ class Market:
 
     def _header(self, height: int) -> Header:
         zero, time_ms = bytes(32), _START_MS + 1_000 * height
-        return Header(
+        header = Header(
             self._spec.network_id, 0, height, height, zero, time_ms, self._maker.public_key, zero, zero, zero, zero
         )
+        return replace(header, protocol_version=self.genesis.rules)
 
     def _columns(self, transactions: Sequence[bytes]) -> core.Columns:
         unsigned = core.encode_batch(self._spec.network_id, self._maker.public_key, 0, self._height, transactions)

@@ -30,7 +30,6 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Open, Transaction, Transfer
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.market.parties import (
@@ -113,10 +112,10 @@ class OwnSidesDesk(VenueDesk):
     def orders(self, trades: Iterator[Trade], valid_until: int) -> Iterator[Order]:
         """Yield both sides of each trade. An order's trade names the customers' accounts."""
         genesis = self._cluster.genesis
-        has_bundles, max_bytes = Gate.BUNDLES.applies(genesis.rules), genesis.parameters.max_transaction_bytes
+        max_bytes = genesis.parameters.max_transaction_bytes
         while some := list(islice(trades, _SIGNED_AT_ONCE)):
             sides = [side for trade in some for side in self._sides(trade, valid_until)]
-            signed = sign_transactions([each for _, each in sides], has_bundles=has_bundles, max_bytes=max_bytes)
+            signed = sign_transactions([each for _, each in sides], has_bundles=True, max_bytes=max_bytes)
             for (trade, _), (identifier, data) in zip(sides, signed, strict=True):
                 yield Order(trade, identifier, valid_until, data)
 

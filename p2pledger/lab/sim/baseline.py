@@ -49,7 +49,6 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.links import AgreeLink, Cross
@@ -331,7 +330,7 @@ class _Members:
                 Register("ICBC", "ICBC", "Cash accounts"),
             ),
             parameters=Parameters(view_timeout_ms=400, view_timeout_cap_ms=3_200),
-            rules=FIRST_RULES,
+            exact_parameters=True,
         ).check()
 
     def order(self, operations: Sequence[Operation], signers: Sequence[str], valid_until: int, stage: int) -> Order:

@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.transactions import (
 )
 from p2pledger.primitives.chain.transactions import Stake as StakeMoney
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import account_of_key, asset_id, genesis_account_id
@@ -89,7 +89,7 @@ class Market:
         interval_ms: int = 1_000,
         depth: int = 16,
         business: bool = False,
-        rules: int = FIRST_RULES,
+        rules: int = NEWEST_RULES,
         epoch_blocks: int = 0,
     ) -> None:
         """Build the genesis. ``interval_ms`` is a chain engine's target block time, and ``depth`` its

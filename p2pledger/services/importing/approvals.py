@@ -16,8 +16,6 @@ from p2pledger.client.api.drafting.approvals import ApprovalQueue
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
-from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
@@ -62,9 +60,6 @@ class ApprovalSender(Sender):
         self._open[self._by] = -MAX_STEPS  # A step waits in the request until there is room for its draft.
 
     async def load(self) -> None:
-        if not Gate.APPROVALS.applies(self._market.rules_version):
-            what = f"too few keys of {self._market.name(self._by)} are here"
-            raise InvalidInput(what, hint="Approval by a colleague needs rules version 7", code="no_key")
         for line in (await self._queue.for_party(self._by)).lines:
             if (line.status, line.note) == ("incomplete", _NOTE) and line.prepared_by in self._market.keypairs:
                 if not self.is_dry_run:

@@ -70,8 +70,6 @@ class Customers:
             raise BadCell("broker", f"{broker_name} is neither a broker nor a bank")
         if broker == customer:
             raise BadCell("broker", "a party cannot be its own customer")
-        if not OpenSubAccount.exists_in(market.rules_version):
-            raise BadCell("broker", f"sub-accounts need rules version {OpenSubAccount.rules_version}")
         if market.absent.isdisjoint((broker, customer)):
             if await find_sub_accounts(market.client, f"{broker.hex()}/{customer.hex()}"):
                 return False

@@ -18,7 +18,7 @@ from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_names, 
 from p2pledger.client.api.preparing.prefixes import is_reserved_spelling
 from p2pledger.client.api.preparing.sub_accounts import find_sub_accounts
 from p2pledger.client.api.reading.paging import fetch_all_pages
-from p2pledger.cluster.rules import read_standing
+from p2pledger.client.api.sending.business_rules import fetch_rules_version
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
@@ -28,7 +28,7 @@ from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.conditions.retired import Horizon
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.retired_rules import refuse_business
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import Describe
@@ -99,6 +99,8 @@ class Market:
 
     async def load(self) -> None:
         client, after = self.client, b""
+        self.rules_version = await fetch_rules_version(client)
+        refuse_business(self.rules_version)
         await self._load_parties()
         while lines := (await client.assets(after=after, limit=_PAGE)).lines:
             for line in lines:
@@ -119,7 +121,6 @@ class Market:
         header = Block.decode((await client.block(await client.final_height())).block).header
         ahead_ms = 0 if self.remote.institution else self.remote.state.ahead_ms
         self.now_ms = max(time.time_ns() // 1_000_000 + ahead_ms, header.time_ms)
-        self.rules_version = (await read_standing(client, self.remote.directory)).in_force
         self.fee = await client.least_fee()
         self.reads_all = bool((await client.readers()).statement.all_because)
         with suppress(RequestFailed):  # If it is hidden, the ledger still refuses what is too old.
@@ -230,11 +231,7 @@ class Market:
 
     def skeleton(self, name: str) -> str:
         """Return the normalised form of a name that the ledger compares to refuse names that look alike."""
-        return (
-            skeleton_with_marks(name)
-            if Gate.VOWEL_SIGNS.applies(self.rules_version) and not name.isascii()
-            else skeleton(name)
-        )
+        return skeleton(name) if name.isascii() else skeleton_with_marks(name)
 
     def find_party(self, name: str) -> bytes | None:
         return self._accounts.get(name if is_reserved_spelling(name) else match_known_name(name, self._accounts))
@@ -280,10 +277,6 @@ class Market:
         return account
 
     @property
-    def has_bookings(self) -> bool:
-        return Gate.DEALS_BOOKED_ONCE.applies(self.rules_version)
-
-    @property
     def has_sub_accounts(self) -> bool:
         """Whether the files may name a sub-account."""
         return bool(self._owners)
@@ -293,10 +286,10 @@ class Market:
         return self._owners[account].owner if account in self._owners else account
 
     def signer(self, account: bytes) -> bytes:
-        """Return the account itself, or the broker of a sub-account once firms match."""
+        """Return the account itself, or the broker of a sub-account."""
         row = self._owners.get(account)
         if row and row.kind is AccountKind.SEGREGATED and row.owner == row.custodian:
-            if Gate.FIRMS_MATCH.applies(self.rules_version) and self.keys_of(row.owner) == self.keys_of(account):
+            if self.keys_of(row.owner) == self.keys_of(account):
                 return row.owner
         return account
 

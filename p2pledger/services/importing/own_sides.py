@@ -1,8 +1,8 @@
 """Finds the rows of a firm's blotter on the ledger, and plans their corrections.
 
 Such a row is one instruction of its party, which the ledger matches with the counterparty's. A row that an import of
-both sides has booked is turned back into a row of that kind, so that it never enters again. From rules version 8
-on the opposite holds too: a row whose side is on the ledger is that side, even if its file names no party.
+both sides has booked is turned back into a row of that kind, so that it never enters again. The opposite
+holds too: a row whose side is on the ledger is that side, even if its file names no party.
 """
 
 from __future__ import annotations
@@ -59,8 +59,8 @@ class OwnSideSearch(Search):
 
     async def _look_up(self, row: Row, past: Queries | None, *, by_reference: bool) -> None:
         trade = Trade(*row.data)
-        if trade.own and self._market.has_bookings:
-            # Under rules version 7, a sub-account sent its own sides.
+        if trade.own:
+            # A sub-account may have sent its own side under rules version 7.
             for by in {self._market.sender(trade.own, trade.other), trade.own} - {trade.by}:
                 side = trade.own_side(self._market, by)
                 if await self._exists(side.id):
@@ -115,7 +115,7 @@ class OwnSideSearch(Search):
     ) -> set[bytes]:
         """Return the trades with a row's reference to which its firm has linked a row with another reference."""
         taken = set[bytes]()
-        if not (trade.own and self._market.has_bookings):
+        if not trade.own:
             return taken
         side = trade.own_side(self._market)
         unpaired = {each.line.id for _, each in found if not each.pair}
@@ -134,7 +134,7 @@ class OwnSideSearch(Search):
         """
         market, line = self._market, found.line
         is_other_trade = bool(line.reference) and self._options.salt(line.reference, trade.trade_day) != trade.salt
-        if not (trade.own and market.has_bookings) or (line.matching == "matched" and not is_other_trade):
+        if not trade.own or (line.matching == "matched" and not is_other_trade):
             return False
         if not (name := await self._own_reference(asked, line.id)):
             return is_other_trade
@@ -155,7 +155,7 @@ class OwnSideSearch(Search):
     async def _as_matched(self, trade: Trade, found: InstructionStatement) -> Trade:
         """Return a row with the terms that it leaves open filled in: the other firm's account, and the calendar."""
         market = self._market
-        if not Gate.FIRMS_MATCH.applies(market.rules_version) or found.line.matching != "matched":
+        if found.line.matching != "matched":
             return trade
         trade = trade._replace(calendar=trade.as_both[1] or found.calendar)
         if market.firm(await market.read_policy(found.line.counterparty)) != market.firm(trade.other):
@@ -169,9 +169,7 @@ class OwnSideSearch(Search):
         """Compare a row with its side, and read from the side's trade what has settled."""
         matched = await self._as_matched(trade, found)
         booking = await self._booking(matched, asked, found, 0)
-        status = SideStatus(found.line.id, "", b"", 0, b"", found.line.by, found.line.by, ())
-        if Gate.FIRMS_MATCH.applies(self._market.rules_version):
-            status = (await asked.view(SideStatus, "side_status", found.line.id)).statement
+        status = (await asked.view(SideStatus, "side_status", found.line.id)).statement
         is_same = status.stated_digest == trade.instruct().digest
         if found.pair and found.pair == status.trade and (status.state == "linked" or status.tolerance):
             principal = (await asked.instruction(found.pair)).statement
@@ -294,9 +292,6 @@ class OwnSideSearch(Search):
             return "It differs from the trade with its common reference. Correct it first" if is_conflicting else ""
         if line.matching == "matched":
             return "It is matched. Cancel it, and give the row a new reference"
-        if line.counterparty != trade.instruct().counterparty:
-            if not Gate.FIRMS_MATCH.applies(self._market.rules_version):
-                return "It has another counterparty. Cancel it, and give the row a new reference"
         if not trade.action and trade.trade_day != found.trade_day and self._options.references != "unique":
             return 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
         is_meant = self._options.correct or (trade.action and not is_original)

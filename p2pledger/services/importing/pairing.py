@@ -11,7 +11,7 @@ A row that would book both sides enters as the firm's own side instead, if the l
 The importer decides only whether a row may book the other firm's side too. For that it is stricter than the ledger: a
 waiting side with another calendar or client would not match, but booking both sides beside it could settle twice.
 Whether a side is new, a repeat, a counterpart or a conflict, and the whole last line, is the ledger's answer
-(``answers.py``, or the side's outcome). Only under older rules does the importer guess that (``legacy_pairing.py``).
+(``answers.py``, or the side's outcome).
 
 Any other row of both sides is refused if another party has stated a similar trade that no row is (``near_trades.py``).
 
@@ -138,13 +138,13 @@ class Pairing:
         self._stated = {firm: await self._load(firm, sender) for firm in self.days}
         has_rivals = len(self.days) > 1 or any(each.trades or each.bookings.lists for each in self._stated.values())
         has_rivals |= any(min(days) <= retired_day + 1 for days in self.days.values())
-        if self._market.has_bookings and has_rivals:
+        if has_rivals:
             await self._pair(sender, retired_day)
-        if self._market.has_bookings and self.has_common_references:
+        if self.has_common_references:
             self._keep_common_references(sender)
         if self.has_named_venues:
             self._keep_named_venues(sender)
-        if self._market.has_bookings and has_rivals:
+        if has_rivals:
             self._refuse_similar(sender)
         if self._has_blotter:
             booked = {deal for stated in self._stated.values() for deal in stated.booked}
@@ -153,7 +153,7 @@ class Pairing:
 
     @property
     def _has_blotter(self) -> bool:
-        return self._market.has_bookings and (bool(self.days) or self.unattributed.has_blotter)
+        return bool(self.days) or self.unattributed.has_blotter
 
     async def _pair(self, sender: Sender, retired_day: int) -> None:
         for row, trade in self._new_rows():
@@ -363,9 +363,8 @@ class Pairing:
         if firm in self._market.absent:
             return stated
         try:
-            if self._market.has_bookings:
-                await self._load_bookings(firm, stated, sender)
-                await self._lists.load(firm, min(self.days[firm]), max(self.days[firm]))
+            await self._load_bookings(firm, stated, sender)
+            await self._lists.load(firm, min(self.days[firm]), max(self.days[firm]))
             needs_all = self.needs_all_trades or self._lists.has_trades_of_others(firm)
             needs_all |= any(not x.draft for bookings in stated.bookings.lists.values() for x in bookings)
             stated.trades = await fetch_trades(

@@ -4,9 +4,9 @@ A file states it in one of three ways:
 
     ``OPTION``        for all rows. It must name a place
     ``COLUMN``        in the column place_of_trade. A cell that names none gets a warning
-    ``DESCRIPTION``   in a column such as Venue or MIC, which releases before rules version 9 ignored
+    ``DESCRIPTION``   in a column such as Venue or MIC
 
-A description never makes a row fail, and never turns a row of both sides into a side, so those files keep working.
+A description never makes a row fail, and never turns a row of both sides into a side.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.primitives.text.display import escape_invisible
@@ -32,16 +31,13 @@ class Places:
 
     def __init__(self, market: Market, codes: Mapping[str, str]) -> None:
         self._market, self._codes = market, codes
-        self._is_in_force = Gate.PLACE_OF_TRADE.applies(market.rules_version)
         self._venues: dict[bytes, Sequence[VenueName]] = {}
         self._unknown: dict[str, None] = {}
 
     async def apply(self, trade: Trade, texts: Sequence[str], source: str) -> Trade:
         """Return a row with the place that its texts name. Raises ``BadCell``."""
-        if source == DESCRIPTION and not (self._is_in_force and trade.own):
+        if source == DESCRIPTION and not trade.own:
             return trade
-        if not self._is_in_force:
-            raise BadCell(PLACE_OF_TRADE, "a place of trade needs rules version 9. Leave it out")
         place = await self._read(trade.asset, texts)
         if not place.is_stated:
             if source == OPTION:
@@ -58,11 +54,7 @@ class Places:
 
     def declare_separate(self, trade: Trade) -> Trade:
         """Return a row that ``--separate`` declares to be no venue's trade, unless it names its venue."""
-        return (
-            trade._replace(otc=True)
-            if self._is_in_force and self._is_security(trade.asset) and not trade.venue
-            else trade
-        )
+        return trade._replace(otc=True) if self._is_security(trade.asset) and not trade.venue else trade
 
     def warnings(self) -> Iterator[str]:
         if unknown := list(self._unknown):
@@ -76,7 +68,7 @@ class Places:
         if not self._is_security(asset):
             return StatedPlace()
         if asset not in self._venues:
-            self._venues[asset] = await fetch_venues(self._market.client, asset) or ()
+            self._venues[asset] = await fetch_venues(self._market.client, asset)
         return read_place(texts, self._venues[asset], self._codes)
 
     def _is_security(self, asset: bytes) -> bool:

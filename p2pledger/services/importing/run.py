@@ -51,14 +51,6 @@ _PARTY_COLUMNS: Final = {
 }
 _ATTEMPTS: Final = 3
 """How often to try reading holdings and trades without the ledger changing between the reads."""
-_BOTH_SIDES: Final = (
-    "each row books both sides, so a trade settles twice if the counterparty states it under another reference. "
-    "From rules version 7 on, --party prevents that"
-)
-_OPEN_DRAFTS: Final = (
-    "some rows are in open drafts or requests that book both sides, so they settle twice if the counterparty states "
-    "them under other references. In that case decline or reject those, and import again"
-)
 _LOCK_POLL_S: Final = 0.1
 _ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
 _STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
@@ -109,8 +101,6 @@ async def import_market(
                     client.max_cached_outcomes = 4 * PAGE  # No outcome is asked for after its page.
                     client.submit_batch_size = PAGE  # Each small message would get a block of its own.
                     market = await _load_market(remote, client, staging)
-                    if separate and not market.has_bookings:
-                        raise InvalidInput("--separate needs rules version 8", hint="Leave it out", code="usage")
                     is_clerk = await market.find_clerks_firm(format.defaults.get("party", ""))
                     sender = (ApprovalSender if is_clerk else Sender)(
                         market, staging, is_dry_run=dry_run, timeout_s=timeout_s
@@ -203,7 +193,7 @@ class _Run:
         opening = Counter({place: sum(units) for place, units in held.items()})
         opening.subtract(await trades.moved())
         await holdings.check_empty(opening)
-        has_own_drafts = trades.adopt_drafts(self._sender)
+        trades.adopt_drafts(self._sender)
         await trades.check_new(self._sender.has_draft)
         if are_rows_readable:  # Otherwise the trade of a bad row would count as missing.
             trades.pairing.needs_all_trades |= is_reload
@@ -221,9 +211,6 @@ class _Run:
             why = "she alone would hold their keys"
             raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
         self._warn(*self._standing.warnings())
-        has_new_trades = trades.has_blotter and self._staging.counts("trades")[State.NEW]
-        if not market.has_bookings and (has_own_drafts or has_new_trades):  # These rules cannot compare bookings.
-            self._warn(_OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES)
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)

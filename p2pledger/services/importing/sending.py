@@ -26,7 +26,6 @@ from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.parties import RegisterParty
@@ -243,8 +242,7 @@ class Sender:
             )
             keys = [key for account in {payer, *job.signers} for key in market.keys_of(account)]
             unsigned.append((transaction, keys))
-        has_bundles, max_bytes = Gate.BUNDLES.applies(market.rules_version), genesis.parameters.max_transaction_bytes
-        signed = sign_transactions(unsigned, has_bundles=has_bundles, max_bytes=max_bytes)
+        signed = sign_transactions(unsigned, has_bundles=True, max_bytes=genesis.parameters.max_transaction_bytes)
         return [(job, OutboxEntry(*each)) for job, each in zip(jobs, signed, strict=True)]
 
     async def _deliver(self, signed: Sequence[tuple[Job, OutboxEntry]], done: Callable[[Job, Outcome], object]) -> None:

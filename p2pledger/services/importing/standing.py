@@ -270,8 +270,6 @@ class Standing:
             return ()
         if kind is AssetKind.MONEY or not re.fullmatch(r"[0-9]{1,11}(\.[0-9]{1,8})?", text) or text == "0":
             raise BadCell("face_value", "only a security has one: above 0, with up to 11 digits and 8 decimals")
-        if not SetFaceValue.exists_in(market.rules_version):
-            raise BadCell("face_value", "it needs rules version 7. Until then, give it in messages/settings.toml")
         market.face_values[asset_text(asset)] = Decimal(text)
         return (SetFaceValue(keeper, asset, read_price(text)),)
 

@@ -15,7 +15,6 @@ import trio
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, expiry_ms, settlement_day
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import AssetKind, asset_text, suggest_name
@@ -27,7 +26,6 @@ from p2pledger.services.importing.booking import REPLACE, Trade, reference_salt,
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, RETIRED, SETTLED, Options
-from p2pledger.services.importing.legacy_pairing import LegacyPairing
 from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.own_sides import OwnSideSearch
@@ -62,11 +60,8 @@ class Trades:
         self.unreferenced = UnreferencedTrades(market, staging, format, cancels_missing=options.correct)
         self.search = OwnSideSearch(market, staging, progress, options)
         self.corrections = Corrections(market, staging, options)
-        has_places = Gate.PLACE_OF_TRADE.applies(market.rules_version)
-        self.pairing = (Pairing if has_places else LegacyPairing)(market, staging, options)
+        self.pairing = Pairing(market, staging, options)
         self.places = Places(market, format.values.get(PLACE_OF_TRADE, {}))
-        self.has_blotter = False
-        """Whether a row books both sides, but may be one firm's record: files of a whole market list its parties."""
         self.positions: set[Position] = set()
         """The holdings that the trades change."""
 
@@ -82,7 +77,7 @@ class Trades:
             return
         written, trade_day, (action, replaces, _, party) = row.data[0], _parse_day(row.data[1]), row.data[10:14]
         if not written:
-            if row.data[15] and self._market.has_bookings:
+            if row.data[15]:
                 raise BadCell("common_reference", "a row without its own reference cannot carry it. Ignore this column")
             written = await self.unreferenced.identify(row, await self._read_trade(row), party, action)
             same = self._staging.find("trades", self._options.salt(written, trade_day))
@@ -117,7 +112,6 @@ class Trades:
             calendar = trade.calendar or self._market.register_calendar(trade.asset).name
             trade = self._with_owner(row, trade, own, by=by, calendar=calendar, as_both=(both_salt, trade.calendar))
         elif party or not self._market.listed.issuperset((trade.seller, trade.buyer)):
-            self.has_blotter = True
             if own := self._blotter_account(trade, party):
                 trade = self._with_owner(row, trade, own)
             else:
@@ -140,14 +134,11 @@ class Trades:
         self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
 
     def _is_side(self, party: str) -> bool:
-        """Return whether a row is only its party's side. A side needs a reference, and rules that have sides."""
-        has_sides = Gate.TRADES_SETTLE_ONCE.applies(self._market.rules_version)
-        return self._format.own_side or (bool(party) and has_sides and self._format.references != BY_CONTENT)
+        """Return whether a row is only its party's side. A side needs a reference."""
+        return self._format.own_side or (bool(party) and self._format.references != BY_CONTENT)
 
     async def _own_party(self, row: Row, party: str) -> bytes:
         """Return the sender of a row's side."""
-        if not Gate.TRADES_SETTLE_ONCE.applies(self._market.rules_version):
-            raise BadCell("", "own_side needs rules version 7. Upgrade the network, or remove that setting")
         if not party:
             raise BadCell("party", "own_side needs the party whose side this is. Give --party")
         market = self._market
@@ -182,20 +173,14 @@ class Trades:
         is_daily = self._options.is_daily
         return trade._replace(own=own, common_reference=common, is_daily=is_daily, tolerance=tolerance, **of_side)
 
-    def adopt_drafts(self, sender: Sender) -> bool:
-        """Turn each own side that an open draft would book too into a row of both sides.
-
-        Return whether one of these drafts is ours, and stays open.
-        """
-        has_own = False
+    def adopt_drafts(self, sender: Sender) -> None:
+        """Turn each own side that an open draft would book too into a row of both sides."""
         for row in self._staging.rows("trades", State.NEW) if sender.has_drafts and self.search.reads_sides else ():
             trade = Trade(*row.data)
             both = trade.both_sides()
             if trade.by and not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
                 self._staging.set_data(row, tuple(both))
                 self.search.has_both_sides = True
-                has_own |= sender.has_draft(both.salt) and not both.is_cancellation
-        return has_own
 
     async def check_pending_sides(self, sender: Sender) -> None:
         """Refuse a row of both sides whose own side waits for approval. One that the ledger refused is withdrawn."""
@@ -337,7 +322,7 @@ class Trades:
         market = self._market
         calendar = market.calendars[trade.calendar]
         day, today = calendar.moved_on(trade.settle_day)[0], calendar.day_of(market.now_ms)
-        is_late_side = trade.by and trade.settle_day >= today and Gate.LATE_SIDES.applies(market.rules_version)
+        is_late_side = trade.by and trade.settle_day >= today
         if trade.trade_day < market.horizon_day and not is_late_side:  # The ledger accepts one that matches at once.
             first = day_text(market.horizon_day)
             raise BadCell("trade_date", f"the ledger cannot check for duplicates of trades from before {first}")
@@ -355,8 +340,6 @@ class Trades:
         if trade.trade_day > today + 1:  # Somewhere it is tomorrow already.
             raise BadCell("trade_date", f"{day_text(trade.trade_day)} is in the future")
         if day < today and calendar.is_business_day(day):
-            if not Gate.PAST_SETTLEMENT_DATES.applies(market.rules_version):
-                raise BadCell("settlement_date", f"{day_text(day)} is in the past, which needs rules version 5")
             if market.now_ms > expiry_ms(calendar, day):
                 cause = f"{day_text(day)} was more than {EXPIRY_BUSINESS_DAYS} business days ago"
                 raise BadCell(

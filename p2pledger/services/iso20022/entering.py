@@ -28,8 +28,8 @@ from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_parties
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
 from p2pledger.client.api.preparing.references import resolve_instruction
 from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.client.api.sending.signing import policy_keys
-from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -37,7 +37,6 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.market.reading.days import calendar_of
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
@@ -156,7 +155,6 @@ class Gateway:
     keys: Mapping[str, Keypair]
     names: Names
     calendars: TableReader
-    rules_version: int
     member: str = field(default="", kw_only=True)
     parties: PartyCache | None = field(default=None, kw_only=True, repr=False, compare=False)
     """The cache behind ``names``, which grows with each message. None if ``names`` has all parties."""
@@ -170,8 +168,8 @@ class Gateway:
         cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair], member: str = ""
     ) -> Gateway:
         """Create a gateway with the ledger's present assets and calendars. Parties are read when first named."""
+        await require_business_rules(client)
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
-        standing = await read_standing(client)
         parties = PartyCache(client.genesis)
         await parties.load_if_few(client)
         await parties.load_nodes(client)
@@ -179,7 +177,7 @@ class Gateway:
         tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
         settings = await settings.with_ledger_face_values(client)
         calendars = TableReader(tables)
-        return cls(client, inbox, settings, keys, names, calendars, standing.in_force, member=member, parties=parties)
+        return cls(client, inbox, settings, keys, names, calendars, member=member, parties=parties)
 
     async def process(self, number: int) -> Processed:
         """Enter a message of the inbox, or record why it failed.
@@ -320,7 +318,7 @@ class Gateway:
         operations: list[Operation] = [instruct]
         if request.pays and instruct.legs[-1].giver != instruct.by:
             operations.append(Affirm(instruct.id, instruct.legs[-1].giver, instruct.digest))
-        if request.allows_parts is not None and AllowPartial.exists_in(self.rules_version):
+        if request.allows_parts is not None:
             own = dict.fromkeys([instruct.by, instruct.legs[-1].giver] if request.pays else [instruct.by])
             operations += [AllowPartial(account, request.allows_parts, instruct.id) for account in own]
         if request.on_hold:
@@ -450,7 +448,7 @@ class Gateway:
             own,
             other,
             legs,
-            own_reference=fit_own_reference(request.tx_id) * Gate.TRADES_SETTLE_ONCE.applies(self.rules_version),
+            own_reference=fit_own_reference(request.tx_id),
             common_reference=request.common_id,
             trade_day=request.trade_day,
             settle_day=request.settle_day,
@@ -463,10 +461,10 @@ class Gateway:
         )
 
     async def _place_of_trade(self, request: Request, security: bytes) -> StatedPlace:
-        if not (request.place_of_trade and Gate.PLACE_OF_TRADE.applies(self.rules_version) and is_security(security)):
+        if not (request.place_of_trade and is_security(security)):
             return StatedPlace()
         if security not in self._venues:
-            self._venues[security] = await fetch_venues(self.client, security) or ()
+            self._venues[security] = await fetch_venues(self.client, security)
         return read_place(request.place_of_trade, self._venues[security], self.settings.venues)
 
     async def _is_netted(self, calendar: str) -> bool:

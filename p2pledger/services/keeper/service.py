@@ -22,6 +22,7 @@ import trio
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.outcomes import Refused
+from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.client.confidential import messages
 from p2pledger.client.confidential.channel import receive_payloads
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
@@ -103,6 +104,7 @@ async def serve(
 
     Raises BadConfiguration or InvalidInput at the start, and NodeStopped if the store fails.
     """
+    await require_business_rules(client)
     account, genesis = settings.account, client.genesis
     seeds = local_seeds(await Policies(client, account).of(account), settings.keypairs, genesis.network_id)
     failure: BaseException | None = None

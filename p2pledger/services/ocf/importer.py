@@ -21,7 +21,6 @@ from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.cap_table import fetch_cap_table
 from p2pledger.engine.rpc.arguments import copy_signature
 from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
-from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.cap_table import (
     MAX_ENTRY_BYTES,
@@ -101,30 +100,19 @@ async def import_package(
     Raises InvalidInput before anything is sent; if there are several errors, it has them all in ``errors``. After any
     other error, calling it again continues the import.
     """
-    await trio.to_thread.run_sync(read_package, Path(path))  # An unreadable package needs no network.
+    package = await trio.to_thread.run_sync(read_package, Path(path))  # An unreadable package needs no network.
     choices = _Choices(company, register, parties or {}, isins or {}, money, same_parties, ignored_fields, node)
     async with exclusive(Path(directory), progress):
         remote = RemoteNetwork(Path(directory), node=node)
         try:
             async with remote.connect(node=node) as client:
-
-                async def run(rules_version: int) -> Report:
-                    market = PartialMarket(remote, client)
-                    await market.load()
-                    with Staging() as staging:
-                        sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
-                        package = await trio.to_thread.run_sync(read_package, Path(path))
-                        steps = _Run(package, choices, market, staging, sender, progress)
-                        await steps.check(Path(path), min(rules_version, market.rules_version))
-                        return await steps.enter(min(rules_version, market.rules_version))
-
-                try:
-                    return await run(NEWEST_RULES)
-                except _CannotContinue as failure:
-                    try:  # It may have begun before the network could keep records.
-                        return await run(ImportHistory.rules_version)
-                    except _CannotContinue:
-                        raise failure.error from None
+                market = PartialMarket(remote, client)
+                await market.load()
+                with Staging() as staging:
+                    sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
+                    steps = _Run(package, choices, market, staging, sender, progress)
+                    await steps.check(Path(path))
+                    return await steps.enter()
         except (TimedOut, ConnectionLost) as error:
             error.hint = _AGAIN
             raise
@@ -141,13 +129,6 @@ def made_up_isin(company: str, share_class: str) -> str:
     digest = sha256(f"{skeleton(company)}\0{share_class}".encode()).digest()
     body = "ZZ" + "".join("0123456789BCDFGHJKLMNPQRSTVWXYZ"[byte % 31] for byte in digest[:9])
     return next(isin for digit in "0123456789" if is_valid_isin(isin := body + digit))
-
-
-class _CannotContinue(Exception):
-    """The company has a history on the ledger, and the package as it was read does not continue it."""
-
-    def __init__(self, error: InvalidInput) -> None:
-        self.error = error
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +163,7 @@ class _Run:
     ) -> None:
         self._package, self._market, self._staging, self._sender = package, market, staging, sender
         self._choices, self._progress, self._standing = choices, progress, _Standing(market, staging, sender)
-        self._company, self._register, self._has_begun = "", "", False
+        self._company, self._register = "", ""
         self._names: dict[str, str] = {}
         self._assets: dict[str, bytes] = {}
         self._origins: list[Item] = []
@@ -197,18 +178,16 @@ class _Run:
             self._package.refuse(self._origins[problem.row].error(what, hint=hint))
         self._package.raise_errors()
 
-    async def _translate(self, package: Package, identities: Identities, rules_version: int) -> Plan:
+    async def _translate(self, package: Package, identities: Identities) -> Plan:
         today, ignored = self._market.now_ms // DAY_MS, self._choices.ignored_fields
-        return await trio.to_thread.run_sync(translate, package, identities, today, rules_version, ignored)
+        return await trio.to_thread.run_sync(translate, package, identities, today, ignored)
 
-    async def check(self, path: Path, rules_version: int) -> None:
+    async def check(self, path: Path) -> None:
         """Validate the package, its parties and its assets, and raise all errors together.
 
         The package is first translated with placeholder accounts, to learn which stakeholders need a party.
         """
         market, package = self._market, self._package
-        if not ImportHistory.exists_in(market.rules_version):
-            raise InvalidInput(f"cap tables need rules version {ImportHistory.rules_version}", code="needs_newer_rules")
         trial = await trio.to_thread.run_sync(read_package, path)
         identities = Identities(
             bytes(32),
@@ -216,19 +195,14 @@ class _Run:
             lambda name: asset_id(f"{made_up_isin('', name)}@OCF"),
             self._money,
         )
-        outline = await self._translate(trial, identities, rules_version)
+        outline = await self._translate(trial, identities)
         package.errors |= trial.errors
         for asset in map(asset_id, self._choices.money):
             if asset not in market.assets or market.assets[asset].kind != AssetKind.MONEY:
                 package.refuse(InvalidInput(f"there is no money {asset_text(asset)}", code="unknown_asset"))
         with package.attempt():
             await self._stage(outline)
-        try:
-            self._raise_problems("--company, --party, --register and --isin choose other names")
-        except InvalidInput as error:
-            if self._has_begun:
-                raise _CannotContinue(error) from None
-            raise
+        self._raise_problems("--company, --party, --register and --isin choose other names")
 
     async def _stage(self, outline: Plan) -> None:
         """Check the parties and assets against the ledger, without writing."""
@@ -251,8 +225,8 @@ class _Run:
         self._company = await self._party(issuer, company or issuer.text("legal_name"), "--company NAME", bool(company))
         self._standing.company, taken = self._company, {market.skeleton(self._company)}
         account = market.find_party(self._company)
-        self._has_begun = bool(account and market.keys_of(account) and await self._table(account))
-        is_confirmed = self._choices.same_parties or self._has_begun  # Its first run has checked the parties.
+        has_begun = bool(account and market.keys_of(account) and await self._table(account))
+        is_confirmed = self._choices.same_parties or has_begun  # Its first run has checked the parties.
         issuers = {each.issuer for each in market.assets.values()} & market.parties.keys()
         others = sorted(market.parties[each].name for each in issuers - {account})
         for identifier in outline.holders:
@@ -338,7 +312,7 @@ class _Run:
         self._package.warnings.add(what, currency)
         return currency.encode().ljust(16, b"\0")
 
-    async def enter(self, rules_version: int) -> Report:
+    async def enter(self) -> Report:
         market, package, sender = self._market, self._package, self._sender
         company = await market.account("company", self._company)
         if not market.keys_of(company):
@@ -348,7 +322,7 @@ class _Run:
         accounts = {identifier: await market.account("name", name) for identifier, name in self._names.items()}
         identities = Identities(company, accounts.__getitem__, self._assets.__getitem__, self._money)
         self._progress("checking", 0, 0)
-        plan = await self._translate(package, identities, rules_version)
+        plan = await self._translate(package, identities)
         package.raise_errors()
         table = await self._table(company)
         if table is None:
@@ -406,7 +380,7 @@ class _Run:
         if digest != table.digest or (table.is_live and table.imported < plan.stated):
             hint = "A cap table is imported once. Give --company NAME to import this one as another company"
             what = f"{self._company} already has a different history on the ledger"
-            raise _CannotContinue(InvalidInput(what, hint=hint, code="bad_history"))
+            raise InvalidInput(what, hint=hint, code="bad_history")
         return len(plan.entries) if table.is_live else table.imported
 
     async def _send(self, company: bytes, operation: Operation) -> None:

@@ -94,11 +94,6 @@ class Options:
         return int(price), self._recorder.identities.money(currency) if price or currency != NO_CURRENCY else b""
 
     def _windows(self, item: Item) -> tuple[ExerciseWindow, ...]:
-        if not self._recorder.keeps_records:
-            if item.has(name := "termination_exercise_windows"):
-                self._package.omitted.add(name, item.id)
-            item.skip(name)
-            return ()
         windows = {
             (each.choice("reason", REASONS), each.integer("period"), each.choice("period_type", PeriodUnit.__members__))
             for each in item.parts("termination_exercise_windows")
@@ -197,9 +192,6 @@ class Options:
 
     def leave(self, item: Item, security: str, reason: LeavingReason) -> None:
         recorder, row = self._recorder, self._row(security)
-        if not recorder.keeps_records:
-            what = f"a leaver's exercise window needs rules version {RecordLeaver.rules_version}"
-            raise item.error(what, code="needs_newer_rules")
         if (unvested := forfeiture(row, reason, recorder.replay.day)).quantity:
             recorder.record(item, unvested)
             self._pools.cancel(item, security, unvested.quantity)

@@ -18,7 +18,6 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.cap_table import (
     MAX_ENTRY_BYTES,
-    AddRecord,
     PastEntry,
     RecordVesting,
     SetShareClass,
@@ -67,9 +66,8 @@ def plan_classes(plan: Item) -> list[str]:
 class Recorder:
     """Applies each event as the ledger will, so that an invalid history is found before anything is sent."""
 
-    def __init__(self, package: Package, identities: Identities, rules_version: int) -> None:
-        self.package, self.identities, self._rules_version = package, identities, rules_version
-        self.keeps_records = AddRecord.exists_in(rules_version)
+    def __init__(self, package: Package, identities: Identities) -> None:
+        self.package, self.identities = package, identities
         self.stakeholders, self.classes = package.by_id("stakeholders"), package.by_id("stock_classes")
         self.plans = package.by_id("stock_plans")
         self.issuances: dict[str, Item] = {}
@@ -114,9 +112,8 @@ class Recorder:
                 name = class_of_triggers(issuance) if is_warrant else self.class_of(issuance)
                 copy = item.derived(item.type, **{each: item.values.get(each) for each in (*_QUANTITIES, "vestings")})
                 numbers = [copy.number(each) for each in _QUANTITIES if copy.has(each)]
-                if self.keeps_records or item.type == "TX_EQUITY_COMPENSATION_ISSUANCE":
-                    numbers += [each.number("amount") for each in copy.parts("vestings")]
-                if name in found and (self.keeps_records or not is_warrant):
+                numbers += [each.number("amount") for each in copy.parts("vestings")]
+                if name in found:
                     found[name] = max([found[name], *(len(exact_text(each).partition(".")[2]) for each in numbers)])
         return found
 
@@ -128,8 +125,6 @@ class Recorder:
             raise item.error(f"the ledger cannot represent it: {fault}") from None
         if not is_encodable:
             raise item.error(f"the ledger cannot represent it in {MAX_ENTRY_BYTES:,} bytes")
-        if event.min_rules_version() > self._rules_version:
-            raise item.error(f"it needs rules version {event.min_rules_version()}", code="needs_newer_rules")
         mark = self.replay.books.savepoint()
         try:
             self.entries.append(PastEntry(self.replay.day, encode_event(self.replay.apply(event))))

@@ -168,12 +168,10 @@ class Records:
         Vesting that an export marked as recorded on a later day is skipped, until this is called for that day with
         ``is_late``.
         """
-        recorder, issuance = self._recorder, self._recorder.issuances[security]
+        issuance = self._recorder.issuances[security]
         if issuance.type != "TX_STOCK_ISSUANCE" or not (issuance.has("vestings") or issuance.has("vesting_terms_id")):
             return
-        if not recorder.keeps_records or remarked(issuance, Remark.INHERITED):
-            if not recorder.keeps_records:
-                recorder.package.omitted.add("the vesting of stock", issuance.id)
+        if remarked(issuance, Remark.INHERITED):
             issuance.skip("vestings", "vesting_terms_id")
         elif is_late or not remarked(issuance, Remark.RECORDED):
             if (held := self._stock.live.get(security)) is None:

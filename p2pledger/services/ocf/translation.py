@@ -18,7 +18,6 @@ from datetime import date
 from typing import Final
 
 from p2pledger.market.conditions.certificates import class_of
-from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.cap_table import PastEntry
 from p2pledger.primitives.market.cap_table_events import Company, Split
@@ -88,7 +87,6 @@ def translate(
     package: Package,
     identities: Identities,
     today: int,
-    rules_version: int = NEWEST_RULES,
     ignored_fields: Collection[str] = (),
 ) -> Plan:
     """Translate a package into a plan, noting errors, flaws and omissions in the package.
@@ -96,15 +94,15 @@ def translate(
     The plan is valid only if ``raise_errors`` finds no error.
     """
     package.ignored = ignored_fields
-    plan = _Translation(package, identities, today, rules_version).run()
+    plan = _Translation(package, identities, today).run()
     check_fields(package)
     return plan
 
 
 class _Translation:
-    def __init__(self, package: Package, identities: Identities, today: int, rules_version: int) -> None:
+    def __init__(self, package: Package, identities: Identities, today: int) -> None:
         self._package, self._today = package, today
-        self._recorder = recorder = Recorder(package, identities, rules_version)
+        self._recorder = recorder = Recorder(package, identities)
         self._pools, self._schedules = Pools(recorder), Schedules(package)
         self._stock = Stock(recorder, self._pools)
         self._options = Options(recorder, self._stock, self._pools, self._schedules)
@@ -146,13 +144,10 @@ class _Translation:
         if "security_id" in FIELDS[item.type]:
             if (issuance := recorder.issuances.get(item.text("security_id"))) is None:
                 raise not_adding_up(item, f"security {item.text('security_id')} is never issued")
-            is_record = issuance.type in records.ISSUANCES or (item.type in _VESTING and issuance.type != _GRANT)
             if item.type in OCCASIONS:
                 return [item]
             if is_appreciation_right(issuance):
                 self._package.omit(item, f"{item.type} of {issuance.text('compensation_type')}")
-            elif is_record and not recorder.keeps_records:
-                self._package.omit(item)
         return [] if item.is_omitted else [item]
 
     def _note_successors(self, item: Item) -> None:
@@ -191,7 +186,7 @@ class _Translation:
             self._days[max(day, issued, self._replaced_on.get(security, 0))].append(item)
         elif not (item.type.endswith("_ISSUANCE") and is_successor):
             self._days[day].append(item)
-        if self._recorder.keeps_records and item.type in (_GRANT, "TX_STOCK_ISSUANCE"):
+        if item.type in (_GRANT, "TX_STOCK_ISSUANCE"):
             for step in _remarked_steps(item):
                 self._place(step)
 
@@ -358,7 +353,7 @@ class _Translation:
         if item.type == "TX_STOCK_ISSUANCE":
             return self._stock.issue(item)
         if item.type == _GRANT:
-            changes = _expiries(item) if self._recorder.keeps_records else []
+            changes = _expiries(item)
             return self._options.grant(item, changes[0][1] if changes else None)
         if item.type in _EXERCISES:
             is_shared = any(self._named[each] > 1 for each in item.texts("resulting_security_ids"))

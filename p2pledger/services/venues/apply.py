@@ -32,7 +32,7 @@ from p2pledger.services.importing.sending import DRAFT_DAYS, refusal
 from p2pledger.services.importing.standing import free_key_path
 from p2pledger.services.venues.file import Problem, read_venue_file
 from p2pledger.services.venues.gateway import gateway_problems
-from p2pledger.services.venues.plan import Plan, require_exchange
+from p2pledger.services.venues.plan import Plan
 from p2pledger.services.venues.steps import Kind, Report, Status, Step
 
 _PAGE: Final = 500
@@ -63,7 +63,6 @@ async def apply_venues(
             async with remote.connect(node=node) as client:
                 market = PartialMarket(remote, client)
                 await market.load()
-                require_exchange(market)
                 plan = await Plan(file, market, prune=prune).make(entries.values())
                 if problems := [*plan.problems, *gateway_problems(file, entries.values())] or await _forbidden(
                     plan.steps, market

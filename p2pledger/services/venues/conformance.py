@@ -30,7 +30,7 @@ from p2pledger.services.importing.market import PartialMarket
 from p2pledger.services.venues.checklist import Check, Checklist, Failed, Skipped
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile, read_venue_file
 from p2pledger.services.venues.fix_steps import FixOptions, FixSteps
-from p2pledger.services.venues.plan import Plan, require_exchange
+from p2pledger.services.venues.plan import Plan
 from p2pledger.services.venues.steps import Kind, Status, Step
 
 _MAX_NAMED: Final = 5
@@ -132,13 +132,12 @@ class _LedgerSteps:
     async def _network(self) -> str:
         if self._wrong_network is not None:
             raise self._wrong_network
-        self._market = PartialMarket(self._remote, self._client)
-        await self._market.load()
-        await self._market.look_up([self._entry.name])
         return f"the node has this directory's genesis, {self._client.genesis.hash.hex()[:16]}"
 
     async def _rules(self) -> str:
-        require_exchange(self._market)
+        self._market = PartialMarket(self._remote, self._client)
+        await self._market.load()
+        await self._market.look_up([self._entry.name])
         return f"version {self._market.rules_version}"
 
     async def _party(self) -> str:

@@ -41,7 +41,7 @@ from p2pledger.primitives.responses.directory import DirectoryLine
 from p2pledger.primitives.responses.trading import MAX_ACCOUNTS, BookLine
 from p2pledger.primitives.schema.amendments import TermVersions, encode_terms, with_guard
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.services.importing.market import Market, PartialMarket
+from p2pledger.services.importing.market import PartialMarket
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile
 from p2pledger.services.venues.steps import Kind, Status, Step, StepLine
@@ -52,13 +52,6 @@ _UNKNOWN: Final = "set; its present state is hidden"
 _AmendmentT = TypeVar("_AmendmentT", SetBook, SetCalendar)
 _Made: TypeAlias = bytes | str | tuple[bytes, bytes]
 """The key of something that a step creates: a party, a calendar, or a venue's right to a security."""
-
-
-def require_exchange(market: Market) -> None:
-    """Raise InvalidInput ``old_rules`` unless the network has the operations of the exchange."""
-    if not SetBook.exists_in(market.rules_version):
-        what = f"the network runs rules version {market.rules_version}, and books need {SetBook.rules_version}"
-        raise InvalidInput(what, hint="'p2pledger node doctor' says how to upgrade", code="old_rules")
 
 
 class Plan:

@@ -54,6 +54,8 @@ from tests.engine.server.small_node import (
     signed,
 )
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 # --- a real node ----------------------------------------------------------------------------------------------------
 
 

@@ -22,6 +22,8 @@ from p2pledger.services.relay.relayer import Relayer
 from tests.client.styles import close, first, in_each_style, listed, result, using
 from tests.engine.server.small_node import BANK, BANK_KEY, CASH, genesis_of, signed
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 INTERNAL = {
     "check_loop",
     "end_node_session_soon",

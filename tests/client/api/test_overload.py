@@ -13,6 +13,8 @@ from tests.client.api.fake_node import GENESIS, FakeNode, client_of
 from tests.client.api.market_calls import gather
 from tests.engine.server.small_node import BANK, CASH, signed
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 OK, FULL = bytes(4), bytes([0, Reason.BLOCK_FULL, 255, 255])
 
 

@@ -24,6 +24,7 @@ from p2pledger.market.reading.readers import ENTITLED, READERS, TABLES, Tells
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.transactions import Issue, Transaction, Transfer
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
@@ -51,7 +52,7 @@ ROLES = {"bank": ("central_bank", "depository"), AUDITOR: ("auditor",)}
 GENESIS = genesis_of(
     2,
     members=tuple(Member(name, Policy.of(key.public_key), ROLES.get(name, ())) for name, key in KEYS.items()),
-    rules=4,
+    rules=NEWEST_RULES,
 )
 
 

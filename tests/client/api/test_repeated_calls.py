@@ -17,6 +17,8 @@ from p2pledger.primitives.chain.transactions import Issue
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, send_transfer
 from tests.engine.server import small_node
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 OFFER = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
 
 

@@ -15,6 +15,8 @@ from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, grown,
 from tests.engine.server.lying_node import flipped, lying
 from tests.engine.server.small_node import BANK, CASH, genesis_of, node_key
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 
 @pytest.mark.slow
 async def test_a_light_client_verifies_a_pruned_node_with_small_monotonic_state(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ from p2pledger import Client, Ledger
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.engine.server.lying_node import lying
 from tests.engine.server.small_node import BANK_KEY, genesis_of, make_directory, node_key, running
 
@@ -16,7 +17,9 @@ LINES = [b"one", b"two", b"three"]
 @asynccontextmanager
 async def network(tmp_path, count, lie=None, **settings):
     """Yield a function that connects to the first node, which lies, with so many nodes to choose from."""
-    genesis = genesis_of(count, rules=6, parameters=Parameters(epoch_blocks=7, block_interval_ms=2, batch_delay_ms=2))
+    genesis = genesis_of(
+        count, rules=NEWEST_RULES, parameters=Parameters(epoch_blocks=7, block_interval_ms=2, batch_delay_ms=2)
+    )
 
     def make_peer(genesis, key, name, archive, recovery):
         if lie and name == "node-0":

@@ -8,7 +8,6 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.api.preparing.names import node_names
 from p2pledger.engine.directory.config import ServerConfig
-from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.notation.parser import parse_operation
@@ -72,19 +71,6 @@ def test_a_card_is_applied_or_refused(market: Market, network, options, changes,
     done = joined(market, *options.split())
     assert said in done.talk
     assert (None if done.code else asked(market)) == changes
-
-
-@pytest.mark.slow
-def test_a_register_does_not_spoil_the_admission_under_older_rules(market: Market) -> None:
-    market.init("A", "--role", "depository")
-    market.draft(["A"], "--access", "open", "--set", "voted_powers=0", "--set", "retention_days=0")
-    market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 4"))
-    assert (
-        p2pledger("network", "genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).code
-        == 0
-    )
-    assert "needs rules version 5" in joined(market, "--kind", "client", "--role", "bank", "--register", "LATE").talk
-    assert (asked(market), asked(market, "registers.toml")) == (["admit_member"], ["open_register"])
 
 
 def test_options_without_effect_are_named(market: Market) -> None:

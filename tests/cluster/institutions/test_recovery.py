@@ -24,6 +24,7 @@ from p2pledger.primitives.policies import Policy
 from tests.cluster.institutions.market import CASH, KEEPER, Market, issue_cash, ok, pay, vote_in
 from tests.market.small_market import key
 from tests.polling import wait_until
+from tests.retired_rules import retired_rules_allowed
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -230,7 +231,8 @@ def test_earlier_rules_need_a_vote(market, monkeypatch):
         market.founding.write_text(re.sub(r"(?m)^rules = \d+", "rules = 7", market.founding.read_text()))
 
     monkeypatch.setattr(market, "draft", draft_under_version_7)
-    start(market, "ABCD", "--set", "epoch_blocks=8")
+    with retired_rules_allowed():
+        start(market, "ABCD", "--set", "epoch_blocks=8")
     market.stop("D")
     old, refusal = node_key(market, "D"), recover(market, "D", "--retire-key")
     assert (refusal["code"], "rules version 8" in refusal["why"], node_key(market, "D")) == ("vote_needed", True, old)

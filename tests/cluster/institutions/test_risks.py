@@ -27,8 +27,8 @@ def test_a_genesis_that_could_halt_needs_confirmation(market: Market, setting: s
 def test_signing_older_rules_needs_confirmation(market: Market) -> None:
     market.init("A", "--role", "bank")
     market.draft(["A"], "--access", "open")
-    market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 8"))
-    assert "warning: rules version 8 has faults" in p2pledger("network", "genesis", "show", market.founding).talk
+    market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 9"))
+    assert "warning: rules version 9 has faults" in p2pledger("network", "genesis", "show", market.founding).talk
     sign = ("network", "genesis", "sign", market.founding, "--out", out := market.home / "A.signature")
     assert (market.tried("A", *sign, "--json").values["code"], out.exists()) == ("risk_not_accepted", False)
     assert (market.tried("A", *sign, "--accept-risk").code, out.exists()) == (0, True)

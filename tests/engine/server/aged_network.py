@@ -37,6 +37,7 @@ from tests.engine.server.small_node import (
     signed,
 )
 from tests.polling import await_until
+from tests.retired_rules import retired_rules_allowed
 
 EPOCH_BLOCKS = 8
 FOUNDER, VALIDATOR, NEWCOMER, STRANGER = 0, 1, 2, 9
@@ -114,6 +115,7 @@ async def _grow(root: Path) -> None:
 
 
 @cache
+@retired_rules_allowed()
 def _grown(base: Path) -> Path:
     with ThreadPoolExecutor(1) as thread:  # The test that asks may run in Trio itself.
         thread.submit(trio.run, _grow, base / "grown").result()

@@ -40,6 +40,8 @@ from tests.engine.server.small_node import (
 from tests.market.index.fed_walk import everything
 from tests.polling import await_until
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 
 def start_node(directory):
     """Return the process, the pipe of its reports, and its port."""

@@ -43,6 +43,8 @@ from tests.engine.server.small_node import (
     signed,
 )
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 
 @pytest.mark.slow
 async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path: Path) -> None:

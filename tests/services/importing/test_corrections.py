@@ -113,17 +113,11 @@ def test_a_correction_that_finds_no_trade_or_other_terms_is_refused(desk: Desk) 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("index", "version", "kept", "refused", "cause"),
-    [
-        (False, 6, 4, [3, 5], "a later version of the trade may have been retired"),  # Cancelled ones stay longer.
-        (False, 7, 1, [3, 4, 5], "the trade was retired"),
-        pytest.param(True, 6, 4, [], "The trade has settled", marks=pytest.mark.full_size),
-        (True, 7, 1, [], "The trade has settled"),
-    ],
+    ("index", "refused", "cause"), [(False, [3, 4, 5], "the trade was retired"), (True, [], "The trade has settled")]
 )
-def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path, index, version, kept, refused, cause):
-    overrides = {"retention_days": 1, "duplicate_window_days": 9}
-    with started(tmp_path, index=index, rules=version, overrides=overrides) as cluster:
+def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path, index, refused, cause):
+    overrides, kept = {"retention_days": 1, "duplicate_window_days": 9}, 1
+    with started(tmp_path, index=index, overrides=overrides) as cluster:
         desk = Desk(cluster, tmp_path)
         prepare(desk)
         run(desk, trade("1", days=8), trade("2"), trade("3", days=8), trade("4", days=8)).check()

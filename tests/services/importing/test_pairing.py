@@ -158,12 +158,6 @@ def test_a_row_for_another_client_is_not_reported_as_paired(firms):
     assert firms.bonds_of(named) == 101
 
 
-naming_the_venue = pytest.mark.parametrize(
-    ("firms", "place"), [({"rules": 8}, ""), ({}, "VENUE-A")], indirect=["firms"]
-)
-"""Under rules version 8 the importer takes an equal row for the venue's trade. Later the row has to name the venue."""
-
-
 def enter_trades_of_a_venue(firms):
     (parties := firms.folder / "parties.csv").write_text(
         "name,roles,country,lei\nVENUE-A,venue,CN,9999000000000VENUE81"
@@ -180,28 +174,26 @@ def enter_trades_of_a_venue(firms):
 
 
 @pytest.mark.slow
-@naming_the_venue
-def test_own_sides_repeat_a_venue_without_a_common_reference(firms, place):
+def test_own_sides_repeat_a_venue_without_a_common_reference(firms):
     enter_trades_of_a_venue(firms)
     blotters = {x: [f"{x}a,1,10", "V4,4,10", "V16,16,10", "further,1,10"] for x in (SELLER, BUYER)}
     for party, rows in blotters.items():
         assert not firms.load(party, rows[3], separate=["further"]).check().paired
-        assert len(firms.load(party, *rows[:2], "V16,17,10", place=place).check().paired) == 3
+        assert len(firms.load(party, *rows[:2], "V16,17,10", place="VENUE-A").check().paired) == 3
         assert entered(firms.load(party, *rows, correct=True)) == 1
     assert_settled_once(firms, blotters, 22)
 
 
 @pytest.mark.slow
-@naming_the_venue
-def test_blotters_repeat_the_trades_of_a_venue(firms, place):
+def test_blotters_repeat_the_trades_of_a_venue(firms):
     enter_trades_of_a_venue(firms)
     blotters = {x: [f"{x}a,1,10", f"{x}b,4,10,,,V4", f"{x}c,16,10,,,V16"] for x in (SELLER, BUYER)}
     for new in (3, 0):
-        report = firms.load(SELLER, *blotters[SELLER][:2], f"{SELLER}c,17,10,,,V16", own_side=False, place=place)
+        report = firms.load(SELLER, *blotters[SELLER][:2], f"{SELLER}c,17,10,,,V16", own_side=False, place="VENUE-A")
         assert entered(report) == new
     assert discrepancies(report) == {f"{SELLER}c": "conflicting"}
     assert entered(firms.load(SELLER, *blotters[SELLER], own_side=False, correct=True)) == 1
-    assert entered(firms.load(BUYER, *blotters[BUYER], own_side=False, place=place)) == 3
+    assert entered(firms.load(BUYER, *blotters[BUYER], own_side=False, place="VENUE-A")) == 3
     assert_settled_once(firms, blotters, 21)
 
 
@@ -301,10 +293,9 @@ def test_a_side_beside_a_signed_draft_is_led_to_its_trade(firms):
 
 
 @pytest.mark.slow
-@naming_the_venue
-def test_a_disputed_trade_is_listed_once(firms, place):
+def test_a_disputed_trade_is_listed_once(firms):
     enter_trades_of_a_venue(firms)
     rows = "a,1,10", "b,4,10", "c,17,10,,,V16"
-    firms.load(SELLER, *rows, place=place).check()
+    firms.load(SELLER, *rows, place="VENUE-A").check()
     assert discrepancies(firms.load(SELLER, *rows)) == {"c": "conflicting"}
     assert discrepancies(firms.load(SELLER, *rows[:2])) == {"c": "missing"}

@@ -26,11 +26,7 @@ def firms(request, tmp_path):
 
 
 def upgrade(firms, p2pledger):
-    cluster, file = firms.cluster, firms.folder / "rules.json"
-    for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
-        assert p2pledger("network", "rules", *step, "-d", cluster.directory).code == 0
-    for _ in range(60):
-        cluster.ledger().transfer(BUYER, SELLER, "CNY@ICBC", 1).check()
+    assert p2pledger("network", "rules", "upgrade", "--wait", "-d", firms.cluster.directory).code == 0
 
 
 def sell(firms, quantity, amount, **fields):
@@ -172,8 +168,7 @@ def test_blotters_do_not_repeat_a_venues_retired_trade(tmp_path):
 
 
 @pytest.mark.parametrize("reference", ["V7", ""])
-@pytest.mark.parametrize(("firms", "has_places"), [({"rules": 8}, False), ({}, True)], indirect=["firms"])
-def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms, has_places, reference):
+def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms, reference):
     firms.due, ledger, new = TODAY + timedelta(4), firms.cluster.ledger(), "XS9900000019"
     enter_venue_trade(firms, reference)
     (path := firms.folder / "instruments.csv").write_text(f"instrument,register,name,issuer\n{new},CSDC,New,CCDC")
@@ -191,10 +186,7 @@ def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms
     assert [delivered() for _ in range(4)][-1] == 14
     for party in (SELLER, BUYER):
         report = firms.load(party, f"{party},7,70", own_side=False)
-        if has_places:
-            assert (discrepancies(report), report.drafts) == ({party: "conflicting"}, {}), report.problems
-        else:
-            assert_refused(report, "may have had these terms")
+        assert (discrepancies(report), report.drafts) == ({party: "conflicting"}, {}), report.problems
     firms.sign_tasks(BUYER)
     assert delivered() == 14
 
@@ -211,19 +203,8 @@ def test_a_row_finds_a_partly_settled_trade_without_a_reference_by_its_venue(fir
     assert firms.delivered() == 7
 
 
-@pytest.mark.parametrize("firms", [{"rules": 8}], indirect=True)
-def test_a_row_is_refused_beside_a_partly_settled_trade_without_a_reference(firms):
-    firms.due, market = TODAY, firms.cluster.ledger().market
-    for party in (SELLER, BUYER):
-        market.allow_partial(account=party, on=True).check()
-    market.settle_part(instruction=enter_venue_trade(firms, ""), by=SELLER, asset=BOND, quantity=4).check()
-    for _ in ("partly settled", "settled"):
-        [problem] = firms.load(SELLER, "S,7,70", own_side=False).problems
-        assert "has these terms" in problem.cause
-        assert firms.delivered() == 7
-
-
 @pytest.mark.parametrize(("first", "second", "is_retired"), [(SELLER, BUYER, False), (BUYER, SELLER, True)])
+@pytest.mark.usefixtures("retired_rules")
 def test_a_row_is_refused_beside_an_equal_trade_of_version_7(tmp_path, p2pledger, first, second, is_retired):
     retention = {"retention_days": 1, "duplicate_window_days": 30} if is_retired else {}
     with started(tmp_path, rules=7, index=is_retired, overrides={"epoch_blocks": 16, **retention}) as cluster:
@@ -275,19 +256,6 @@ def test_the_signer_of_a_similar_booking_must_declare_it_separate(firms):
 def assert_refused(report, cause):
     [problem] = report.problems
     assert (cause in problem.cause, "--separate" in problem.cause) == (True, True), problem
-
-
-@pytest.mark.parametrize("firms", [{"rules": 8}], indirect=True)
-def test_a_row_is_refused_beside_a_trade_with_too_many_parts_to_sum(firms, monkeypatch):
-    monkeypatch.setattr("p2pledger.market.features.bookings.views._MAX_SUMMED_PARTS", 1)
-    firms.due, market = TODAY, firms.cluster.ledger().market
-    for party in (SELLER, BUYER):
-        market.allow_partial(account=party, on=True).check()
-    trade = enter_venue_trade(firms, "")
-    for quantity in (1, 2):
-        market.settle_part(instruction=trade, by=SELLER, asset=BOND, quantity=quantity).check()
-    assert_refused(firms.load(SELLER, "S,7,70", own_side=False), "may have had these terms")
-    assert len(firms.load(SELLER, "S,7,70", own_side=False, separate=["S"]).check().drafts) == 1
 
 
 def test_a_row_is_refused_beside_a_retired_trade_that_entered_late(tmp_path):
@@ -361,6 +329,7 @@ def test_a_cancelled_trade_of_the_other_file_stops_no_row(firms):
     assert (entered(firms.load(BUYER, "B,7,70", own_side=False)), firms.delivered()) == (1, 7)
 
 
+@pytest.mark.usefixtures("retired_rules")
 def test_a_row_with_both_keys_is_refused_beside_a_draft_of_version_7(tmp_path, p2pledger):
     with started(tmp_path, rules=7, overrides={"epoch_blocks": 16}) as cluster:
         firms = Firms(cluster, tmp_path)

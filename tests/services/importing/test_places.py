@@ -140,13 +140,3 @@ def test_more_equal_rows_than_one_query_holds_book_each_trade_once(market, monke
     report = market.run(market.blotter(*(f"{at},1,{VENUE}" for at in range(5)), header="Venue"), format=Format())
     assert (entered(report), report.drafts) == (5, {})
     assert sorted(status for _, status in market.places(*"01234")) == ["awaits_report"] * 2 + ["matched"] * 3
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("market", [{"rules": 8}], indirect=True)
-def test_older_rules_ignore_a_description_and_refuse_a_place(market):
-    [problem] = market.run(market.blotter(f"a,1,{VENUE}")).problems
-    assert (problem.column, "needs rules version 9" in problem.cause) == ("place_of_trade", True)
-    for party in (SELLER, BUYER):
-        assert not market.run(market.blotter(f"a,1,{VENUE}", header="Venue", party=party), party).check().warnings
-    assert market.delivered() == 1

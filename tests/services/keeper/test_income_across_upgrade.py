@@ -15,6 +15,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("by_hand", [False, True])
+@pytest.mark.usefixtures("retired_rules")
 async def test_coupons_from_before_and_after_the_upgrade_are_each_paid_once(caplog, by_hand):
     caplog.set_level("INFO", "p2pledger.keeper")
     async with open_desk(BOND, CNY, rules=5, overrides={"epoch_blocks": 20}) as desk:

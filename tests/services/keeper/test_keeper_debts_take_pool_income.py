@@ -18,6 +18,7 @@ pytestmark = pytest.mark.slow
 @pytest.mark.parametrize(
     ("rules", "pools"), [(6, [BOND]), (6, [BOND, CNY]), (5, [BOND, CNY])], ids=["public", "notes", "5"]
 )
+@pytest.mark.usefixtures("retired_rules")
 async def test_the_principal_reaches_the_owners_and_not_the_keepers_creditor(rules, pools, caplog):
     async with open_desk(*pools, rules=rules) as desk:
         ledger, today = desk.ledger, time.time_ns() // 1_000_000 // DAY_MS

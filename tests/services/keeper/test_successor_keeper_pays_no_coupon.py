@@ -45,6 +45,7 @@ async def pay_coupon(desk):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("rules", [5, 6])
+@pytest.mark.usefixtures("retired_rules")
 async def test_a_later_coupon_is_distributed(rules):
     async with open_desk(BOND, CNY, rules=rules) as desk:
         await desk.ledger.lodge_tickets(A, CNY)

@@ -173,14 +173,10 @@ def lantern(path, *more, change=lambda items: None, issuer=_ISSUER):
 class Imported:
     """A package translated for the issuer of a ``World``. Stakeholders with ids of accounts keep these."""
 
-    def __init__(self, path, today=TODAY, rules_version=NEWEST_RULES, ignored=()):
-        self.package, self.names, self.rules_version = (
-            path if isinstance(path, Package) else read_package(path),
-            {},
-            rules_version,
-        )
+    def __init__(self, path, today=TODAY, ignored=()):
+        self.package, self.names = path if isinstance(path, Package) else read_package(path), {}
         identities = Identities(ISSUER, self.account, self.asset, lambda currency: asset_id(f"{currency}@ICBC"))
-        self.plan = translate(self.package, identities, today, rules_version, ignored)
+        self.plan = translate(self.package, identities, today, ignored)
         self.package.raise_errors()
         self.warnings, self.omitted = self.package.warnings.lines(), self.package.omitted.lines()
 
@@ -202,7 +198,7 @@ class Imported:
 
     def entered(self):
         """Return a world with the company on its ledger."""
-        world, entries = founded(rules_version=self.rules_version), self.plan.entries
+        world, entries = founded(rules_version=NEWEST_RULES), self.plan.entries
         for name, decimals in self.plan.decimals.items():
             define(world, self.asset(name), decimals)
         for first in range(0, len(entries), MAX_IMPORTED):

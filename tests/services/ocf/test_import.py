@@ -106,10 +106,9 @@ def test_a_history_gives_the_cap_table_of_each_day(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rules_version", [5, 6])
-def test_fully_diluted_is_flagged_from_the_first_right_that_it_leaves_out(tmp_path, rules_version):
-    imported = Imported(lantern(tmp_path), rules_version=rules_version)
-    assert ("TX_WARRANT_ISSUANCE: WARRANT_ISSUANCE W-1 2024-07-01" in imported.omitted) == (rules_version == 5)
+def test_fully_diluted_is_flagged_from_the_first_right_that_it_leaves_out(tmp_path):
+    imported = Imported(lantern(tmp_path))
+    assert "TX_WARRANT_ISSUANCE: WARRANT_ISSUANCE W-1 2024-07-01" not in imported.omitted
     tables = [summary(imported.at(each))[0] for each in ("2024-06-30", "2024-07-01")]
     assert [each.has_uncounted_rights for each in tables] == [False, True]
     assert table(imported.entered()).has_uncounted_rights

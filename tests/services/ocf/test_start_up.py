@@ -294,7 +294,7 @@ def test_late_transactions_of_an_expired_warrant_spare_the_next_one_of_its_label
     assert (found.quantity, found.vested) == ("96", "0")
 
 
-def test_a_leaver_needs_a_date_and_rules_version_6(tmp_path):
+def test_a_leaver_needs_a_date(tmp_path):
     def terminate(items):
         with_dave(items)
         items["stakeholders"][-1]["current_status"] = "TERMINATION_VOLUNTARY_OTHER"
@@ -303,21 +303,6 @@ def test_a_leaver_needs_a_date_and_rules_version_6(tmp_path):
         Imported(lantern(tmp_path / "undated", *GRANTED, change=terminate))
     dated = lantern(tmp_path / "dated", *LEFT, change=terminate)
     assert "G" not in grants(Imported(dated), "2026-02-01")
-    with pytest.raises(InvalidInput, match="needs rules version 6"):
-        Imported(dated, rules_version=5)
-
-
-def test_version_5_names_the_records_that_it_does_not_keep(tmp_path):
-    def stay(items):
-        items["transactions"].remove(leaves("2025-10-15"))
-
-    old, new = (Imported(start_up(tmp_path / str(each), stay), rules_version=each) for each in (5, 6))
-    kinds = "TX_CONVERTIBLE_ISSUANCE", "TX_WARRANT_EXERCISE", "vesting of stock", "termination_exercise_windows"
-    assert [
-        each for each in kinds if each not in str(old.omitted) or each + ":" in str(new.omitted).replace(" of TX", "")
-    ] == []
-    assert summary(old.at("2026-01-01")) == (*summary(new.at("2026-01-01"))[:2], {})
-    assert table(old.entered()).is_complete
 
 
 def test_one_run_lists_all_errors_and_none_that_follows_from_another(tmp_path):

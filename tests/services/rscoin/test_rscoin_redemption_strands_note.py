@@ -31,6 +31,7 @@ async def on_ledger(market):
 
 @pytest.mark.quick_cases("6")
 @pytest.mark.parametrize("rules", [5, 6])
+@pytest.mark.usefixtures("retired_rules")
 async def test_a_note_is_either_paid_or_can_still_be_spent(tmp_path, rules):
     cluster = Cluster(1, seed=7, members=[CENTRAL_BANK], processes=False, index=False, rules=rules)
     async with cluster, trio.open_nursery() as nursery:

@@ -5,7 +5,7 @@ import re
 import socket
 import sys
 import time
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
@@ -29,6 +29,7 @@ from p2pledger.services.fix.settings import Settings
 from p2pledger.services.venues.conformance import check_venue
 from p2pledger.services.venues.fix_steps import FixOptions
 from p2pledger.services.venues.gateway import served_config
+from tests.retired_rules import retired_rules_allowed
 from tests.services.venues.files import BOND, DEFAULTS, SHARE, directory_of, run, venue
 
 PASSWORD = "correct horse"
@@ -114,7 +115,9 @@ def test_the_party_its_key_and_its_permissions(cluster, tmp_path):
 def test_the_network_its_rules_an_expulsion_and_the_index(cluster, tmp_path):
     text, members = "[venues.Harbour]", [MemberPlan("Harbour", ("venue",))]
     started = partial(sync.Cluster, 1, brokers=0, members=members, processes=False, opening=False, index=False)
-    with started(directory=tmp_path / "old", rules=4) as old:
+    with ExitStack() as stack:
+        with retired_rules_allowed():
+            old = stack.enter_context(started(directory=tmp_path / "old", rules=4))
         assert failures(tmp_path, text, old.directory) == ["rules"]
         mixed = directory_of(old, tmp_path / "mixed", "Harbour")
         for name in ("genesis.bin", "nodes"):

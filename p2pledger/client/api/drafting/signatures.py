@@ -57,7 +57,7 @@ class SignatureCalls(LedgerBase):
         """Submit a fully signed draft, and return its outcome. Submitting any copy again returns the same outcome.
 
         Raises InvalidInput ``unsigned``, naming the missing signers, or the errors of ``Client.submit_and_wait``.
-        From rules version 8 on, it raises ``already_booked`` if a signer has booked an equal or similar deal,
+        It raises ``already_booked`` if a signer has booked an equal or similar deal,
         unless ``separate`` declares a further one.
         """
         draft.check(self.client.genesis.network_id)

@@ -7,7 +7,7 @@ from typing import Any, Final, cast
 
 from p2pledger.client.api.market import EXTRA_FIELDS
 from p2pledger.client.api.preparing.own_sides import fetch_own_sides
-from p2pledger.client.api.preparing.places import require_places_in_force
+from p2pledger.client.api.preparing.places import require_one_place
 from p2pledger.client.api.preparing.prefixes import is_full_id
 from p2pledger.client.api.preparing.references import names_with_accounts, resolve_instruction
 from p2pledger.client.api.reading.queries import Queries
@@ -68,7 +68,7 @@ async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, 
     otc = parse_scalar(Switch("otc"), fields.get("otc", False), names)
     if venue or otc:
         operation = replace(operation, venue=venue, otc=otc)
-        await require_places_in_force(client, operation)
+        require_one_place(operation)
     if isinstance(operation, CorrectInstruction):
         names.say(f"this corrects your side {own_reference}, instruction {operation.instruction.hex()[:16]}")
     return operation

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from p2pledger.client.api.preparing.places import fetch_place_of_trade, require_places_in_force
+from p2pledger.client.api.preparing.places import fetch_place_of_trade, require_one_place
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
@@ -69,9 +69,9 @@ class SideDefaults:
         """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference.
 
         An instruction with only a common reference gets the salt of its next entry. Raises InvalidInput
-        ``identifier_used``, or ``not_in_force`` for a place of trade that the ledger's rules do not know.
+        ``identifier_used``.
         """
-        await require_places_in_force(client, operation)
+        require_one_place(operation)
         if type(operation).__name__ == "Instruct" and _has_entries(fields):
             return await self._as_next_entry(client, cast("Instruct", operation))
         if not fields.get("own_reference") or None not in (fields.get("calendar"), fields.get("tolerance")):

@@ -16,7 +16,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -56,32 +55,18 @@ def read_place(texts: Iterable[str], venues: Sequence[VenueName], codes: Mapping
     return places.pop() if len(places) == 1 else StatedPlace()
 
 
-async def fetch_venues(client: Queries, security: bytes) -> tuple[VenueName, ...] | None:
-    """Return the venues that are enabled for a security; None if the ledger's rules have no places of trade yet."""
+async def fetch_venues(client: Queries, security: bytes) -> tuple[VenueName, ...]:
+    """Return the venues that are enabled for a security."""
     from p2pledger.primitives.responses.matching import VenueNames
 
-    try:
-        return (await client.view(VenueNames, "venue_names", security)).statement.lines
-    except RequestFailed as error:
-        if error.code not in ("unknown_view", "not_in_force"):
-            raise
-        return None
+    return (await client.view(VenueNames, "venue_names", security)).statement.lines
 
 
-async def require_places_in_force(client: Queries, operation: Operation) -> None:
-    """Raise InvalidInput for a side with two places, or with one that the rules do not know yet (``not_in_force``)."""
+def require_one_place(operation: Operation) -> None:
+    """Raise InvalidInput for a side with two places."""
     if getattr(operation, "venue", b"") and getattr(operation, "otc", False):
         why = "a trade is made at a venue or over the counter"
         raise InvalidInput("the fields venue and otc exclude each other", why=why, hint="Give one", code="usage")
-    field = "venue" if getattr(operation, "venue", b"") else "otc" if getattr(operation, "otc", False) else ""
-    if not field or Gate.PLACE_OF_TRADE.applies(client.genesis.rules):
-        return
-    from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
-
-    if isinstance(operation, Instruct | CorrectInstruction) and operation.legs:
-        if await fetch_venues(client, operation.legs[0].asset) is None:
-            hint = "Leave it out, or see 'p2pledger docs upgrading'"
-            raise InvalidInput(f"the field {field} needs rules version 9", hint=hint, code="not_in_force")
 
 
 async def fetch_place_of_trade(client: Queries, identifier: bytes) -> PlaceOfTrade:

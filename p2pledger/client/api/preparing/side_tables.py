@@ -18,7 +18,7 @@ import trio
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.own_sides import SideDefaults
-from p2pledger.client.api.preparing.places import require_places_in_force
+from p2pledger.client.api.preparing.places import require_one_place
 from p2pledger.client.api.preparing.prefixes import is_prefix
 from p2pledger.client.api.preparing.references import names_with_accounts
 from p2pledger.client.api.preparing.resolver import Resolver
@@ -162,7 +162,7 @@ class SideTable:
         counts = [bool(venue) + otc for venue, otc in self._rows("venue", "otc")]
         for at in sorted(counts.index(count) for count in (1, 2) if count in counts):
             try:
-                await require_places_in_force(self._client, next(self._build_sides(range(at, at + 1))))
+                require_one_place(next(self._build_sides(range(at, at + 1))))
             except InvalidInput as error:
                 error.where = f"row {at + 1}"
                 raise

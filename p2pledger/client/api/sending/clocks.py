@@ -53,12 +53,10 @@ class SigningClock:
         return max(self._own_ms(), self._node_ms())
 
     async def signing_times(self) -> tuple[int, int]:
-        """Return the earlier and the later reading, or zeros if the rules have no dated transactions."""
+        """Return the earlier and the later reading."""
         own_ms = self._own_ms()
         await self._refresh(own_ms)
-        if self._node is None or not Gate.KEYS_EXPIRE.applies(self._node.rules_version):
-            return 0, 0
-        node_ms = self._node_ms()
+        node_ms = self._node_ms() or own_ms
         return max(1, min(own_ms, node_ms)), max(own_ms, node_ms)
 
     async def is_in_force(self, gate: Gate) -> bool:

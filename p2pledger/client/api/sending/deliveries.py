@@ -31,12 +31,12 @@ import trio
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch, classify_refusal
 from p2pledger.client.api.sending.bundling import Unsigned, is_worth_bundling, sign_transactions
+from p2pledger.client.api.sending.business_rules import operations_in
 from p2pledger.client.api.sending.clocks import SigningClock
 from p2pledger.client.api.sending.idempotency import (
     attach_key,
     find_first_of_refused,
     is_use_live,
-    require_enforced_keys,
     warn_of_old_repeat,
 )
 from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry, digest_of
@@ -186,7 +186,6 @@ class ReliableSubmitter(Submissions):
         """
         self._last_fee = 0, -inf
         """The fee that was last read, and the Trio time of that read."""
-        self._are_keys_enforced = False
         self.submit_batch_size = 512
         """The maximum number of transactions that ``submit_and_wait`` sends in one message.
 
@@ -202,14 +201,6 @@ class ReliableSubmitter(Submissions):
             )
         self._outbox.close()
         self._outbox = Outbox(Path(path))
-
-    async def _fetch_key_times(self) -> tuple[int, int]:
-        """Return the signing times of a transaction with an idempotency key, if the ledger enforces such keys."""
-        if not self._are_keys_enforced:
-            with allow_stale_while_preparing():
-                await require_enforced_keys(self)
-            self._are_keys_enforced = True
-        return await self.signing_clock.signing_times()
 
     @property
     def has_outbox_file(self) -> bool:
@@ -237,7 +228,6 @@ class ReliableSubmitter(Submissions):
         await super().roll_back(height)
         self._outcome_search.reset()
         self.signing_clock.reset()
-        self._are_keys_enforced = False
         await self._outbox.roll_back(height, height + self._validity_blocks)
 
     @property
@@ -269,7 +259,7 @@ class ReliableSubmitter(Submissions):
         and is random by default.
         """
         require_valid_operations(operations)
-        await self._require_runnable(operations)
+        await self._require_business_rules(operations)
         with allow_stale_while_preparing():
             if max_fee is None:
                 height, max_fee = 0, await self.least_fee() * len(operations)
@@ -279,19 +269,10 @@ class ReliableSubmitter(Submissions):
         salt = salt or os.urandom(16)
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
 
-    async def _require_runnable(self, operations: Iterable[Operation]) -> None:
-        """Refuse to deploy code that needs a missing feature. The ledger does so only from rules version 6 on."""
-        for each in operations:
-            if bytecode := getattr(each, "bytecode", b""):  # A client that only trades loads no market operations.
-                from p2pledger.primitives.chain.blocks import Block
-                from p2pledger.primitives.market.bytecode import require_supported_features, scan_deployment
-
-                scan = scan_deployment(bytecode, self._genesis.rules)
-                with allow_stale_while_preparing():
-                    if scan.missing_feature and (height := await self.final_height()):  # Later rules may be in force.
-                        header = Block.decode((await self.block(height)).block).header
-                        scan = scan_deployment(bytecode, header.protocol_version)
-                require_supported_features(scan)
+    async def _require_sendable(self, operations: Callable[[], Iterable[Operation]], timeout_s: float = inf) -> None:
+        """Refuse business under retired rules before an outbox keeps it, which would send it after the upgrade."""
+        if self._may_have_retired_rules:
+            await read_with_retry([self], lambda: self._require_business_rules(operations()), timeout_s)
 
     async def _best_height(self) -> int:
         """Return the final height, spending at most half of the caller's time on finding a current node."""
@@ -413,7 +394,7 @@ class ReliableSubmitter(Submissions):
             if not intent.keypairs:
                 hint = "Pass the keys of the required signers"
                 raise InvalidInput("the transaction has no signer", hint=hint, code="no_key")
-            await self._require_runnable(intent.operations)
+            await self._require_sendable(partial(iter, intent.operations))
             if fee is None and trio.current_time() - self._last_fee[1] < intent.fee_age_s:
                 fee = self._last_fee[0]
             while fee is None:
@@ -423,7 +404,7 @@ class ReliableSubmitter(Submissions):
                 except ConnectionLost:
                     await self.reconnect()
             if once and times_ms is None:
-                times_ms = await read_with_retry([self], self._fetch_key_times, inf)
+                times_ms = await read_with_retry([self], self.signing_clock.signing_times, inf)
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             salt = salts[16 * at : 16 * at + 16]
@@ -557,6 +538,7 @@ class ReliableSubmitter(Submissions):
     async def _deliver_within(self, given: Sequence[OutboxEntry], timeout_s: float) -> dict[bytes, Outcome]:
         self.check_loop()
         split_into_messages([kept.signed for kept in given])  # What fits no message is refused before it is kept.
+        await self._require_sendable(lambda: operations_in(kept.signed for kept in given), timeout_s)
         self._sent_once.difference_update(kept.id for kept in given)
         await self._outbox.store(given)
         track((kept, None) for kept in given)

@@ -23,10 +23,8 @@ from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once, key_digest, require_key
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.conversions import convert_buffer
-from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
@@ -91,16 +89,6 @@ def attach_key(
         if len(whole.encode()) + signers * _SIGNATURE_BYTES <= max_bytes:
             return whole
     return replace(body, once=once)
-
-
-async def require_enforced_keys(client: SharedReads) -> None:
-    """Raise InvalidInput ``not_in_force`` unless the ledger enforces idempotency keys."""
-    if Gate.IDEMPOTENCY_KEYS.applies(client.genesis.rules):
-        return
-    [(_, uses)] = await _read_uses(client, [_query(bytes(32), Once(b"", bytes(DIGEST_BYTES), b""))])
-    if uses is None or not uses.is_enforced:
-        why, hint = "another connection could repeat the call", "See 'p2pledger docs upgrading'"
-        raise InvalidInput("an idempotency key needs rules version 7", why=why, hint=hint, code="not_in_force")
 
 
 async def find_outcomes(client: SharedReads, account: bytes, key: str, at_ms: int = 0) -> list[Outcome]:

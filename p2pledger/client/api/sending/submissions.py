@@ -14,6 +14,7 @@ from p2pledger import core
 from p2pledger.client.api.outcomes import Outcome, ProgressUpdate, outcomes_of
 from p2pledger.client.api.reading.shared_reads import SharedReads
 from p2pledger.client.api.reading.transaction_lookup import outcomes_from_index, outcomes_in_block
+from p2pledger.client.api.sending.business_rules import is_business, operations_in, require_business_rules
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -29,9 +30,11 @@ from p2pledger.primitives.chain.messages import (
     Submitted,
 )
 from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.retired_rules import is_retired
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
 if TYPE_CHECKING:  # A client of a development cluster needs neither.
     from p2pledger.client.api.sending.confirmed_outcomes import ConfirmedOutcomes
@@ -174,6 +177,13 @@ class Submissions(SharedReads):
         self._confirmed_outcomes: ConfirmedOutcomes | None = None
         self._has_submitted_untrusted = False
         """Whether an untrusted node has had a transaction. It may keep the bytes, whatever it has answered."""
+        self._may_have_retired_rules = is_retired(genesis.rules)
+
+    async def _require_business_rules(self, operations: Iterable[Operation]) -> None:
+        """Raise InvalidInput ``old_rules`` for business under retired rules. Under others it reads no operation."""
+        if self._may_have_retired_rules and is_business(operations):
+            await require_business_rules(self)
+            self._may_have_retired_rules = False
 
     def _trust_only(self, trust: Trust, endpoints: Callable[[], Iterable[Endpoint]] = tuple) -> None:
         """Have enough validators confirm the answers of all other nodes. ``endpoints`` are further ones to ask."""
@@ -190,6 +200,7 @@ class Submissions(SharedReads):
         """
         self.check_loop()
         groups = split_into_messages(transactions)
+        await self._require_business_rules(operations_in(chain.from_iterable(groups)))
         await trio.lowlevel.checkpoint_if_cancelled()
         if self._unsent:
             for signed in self._unsent.keys() & chain.from_iterable(groups):
@@ -326,6 +337,7 @@ class Submissions(SharedReads):
     async def roll_back(self, height: int) -> None:
         await super().roll_back(height)
         self.settled_height = 0
+        self._may_have_retired_rules = is_retired(self._genesis.rules)
         self._collect_outcomes(set(), {})
         for identifier in [key for key, outcome in self._outcomes.items() if outcome.height > height]:
             del self._outcomes[identifier]

@@ -25,6 +25,7 @@ from p2pledger.engine.rpc.health import (
 from p2pledger.engine.server.observability.heartbeat import Heartbeat, SilentPeers
 from p2pledger.engine.server.observability.monitoring import Status
 from p2pledger.engine.server.observability.readiness import QUORUM_ENGINES, has_enough_peers
+from p2pledger.primitives.chain.retired_rules import upgrade_notice
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 
 _NOT_ADMITTED_CODES: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
@@ -121,6 +122,7 @@ class Monitor:
             latencies=self._latencies(),
             performance=self._peer_performance(state),
             seat_notice=seat_notice,
+            rules_notice=upgrade_notice(node.next_rules_version),
         )
 
     def _seat_notice(self) -> str:

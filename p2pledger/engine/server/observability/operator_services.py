@@ -27,6 +27,7 @@ from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.server.observability.latencies import Latencies
 from p2pledger.engine.server.observability.monitoring import Metrics, Probe, Status
 from p2pledger.engine.server.observability.usage_log import log_usage
+from p2pledger.engine.server.rules_file import RULES_FILE_QUERY
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.server.validator_queries import ContactExchange
@@ -43,7 +44,7 @@ _FOLLOWER_POLL_INTERVAL_S: Final = 10.0
 class OperatorServices:
     """Applies a node's configured limits to its peer, and answers its operator's queries.
 
-    The queries are ``contacts``, ``health``, ``has_called``, ``access`` and ``attendance``.
+    The queries are ``contacts``, ``health``, ``has_called``, ``access``, ``attendance`` and ``rules_file``.
     """
 
     def __init__(
@@ -94,6 +95,7 @@ class OperatorServices:
             "health": self._answer_health,
             "has_called": self._answer_has_called,
             "attendance": self._answer_attendance,
+            RULES_FILE_QUERY: self._answer_rules_file,
         }
         peer.configure(
             OperatorSettings(config.read_only, config.mempool_bytes, self._contact_exchange.is_introduced, queries)
@@ -121,6 +123,10 @@ class OperatorServices:
                 access = node.application.access(node.final_version, key, name, node.keypair.public_key, genesis)
                 return Answer(query.request, "", (int(is_admitted), int(access.reads_all)))
         return Answer(query.request, "bad_arguments", ("access takes a public key and a session name",))
+
+    def _answer_rules_file(self, query: Query) -> Answer:
+        activation, key = self._peer.node.rules.file_activation, self._peer.node.keypair.public_key
+        return Answer(query.request, "", (dict(activation.approvals if activation else ()).get(key, b""),))
 
     def _answer_health(self, query: Query) -> Answer:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
+from p2pledger.market.features.governance.activation import activation_bounds
 from p2pledger.market.features.governance.count import condorcet_cycle, preferences_of
 from p2pledger.market.features.governance.rows import (
     OptionsRow,
@@ -15,7 +16,10 @@ from p2pledger.market.features.governance.rows import (
     proposal_numbered,
     proposal_of,
 )
+from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.primitives.chain.retired_rules import upgrade_notice
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, ProposalStatus
 from p2pledger.primitives.responses.views import TaskLine
@@ -42,6 +46,12 @@ def proposal(read: Reading, fields: Fields) -> ProposalStatement:
 
 
 def vote_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    if activation_bounds(read.books, read.block)[0] < NEWEST_RULES:
+        for voter in voters_of(read.books, read.block):
+            if voter.account in accounts:
+                yield TaskLine(
+                    "upgrade_rules", voter.account, voter.account, 0, upgrade_notice(read.block.rules_version)
+                )
     for key, _ in read.books.rows(PendingRow):
         row = read.books.row(ProposalRow, ProposalRow.key(key[33:41]))
         if row is None or row.line.status is not ProposalStatus.OPEN:

@@ -64,7 +64,7 @@ class SessionConfig:
     reuses_order_ids: bool = False
     time_zone: tzinfo = UTC
     has_portable_security_list: bool = False
-    requires_face_value: bool | None = None
+    requires_face_value: bool = True
     """None requires it once the ledger's rules have face values."""
     definitions: tuple[Definition, ...] = ()
     """The versions and hashes of its dictionary files."""
@@ -286,7 +286,7 @@ def _session(table: _Table, own: str, tls: Tls | None, dictionaries: _ReadDictio
         reuses,
         zone,
         is_portable,
-        table.get("require_face_value", bool) if "require_face_value" in table.values else None,
+        table.get("require_face_value", bool, True),
         definitions,
     )
 

@@ -19,15 +19,14 @@ from p2pledger.client.api.preparing.names import all_decimals, fetch_node_names,
 from p2pledger.client.api.preparing.party_cache import PARTIES_PER_LOOKUP, PartyCache, estimate_party_count, fetch_names
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
 from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.client.api.sending.signing import keys_for
-from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.reading.days import calendar_of
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
@@ -90,8 +89,7 @@ class Market:
         self._described: dict[tuple[object, ...], BookLine] = {}
         """Cached books, by a message's values of ``_OF_BOOKS``."""
         self._found: dict[str, bytes] = {}
-        self._rules_version = 0
-        self._venues: dict[bytes, Sequence[VenueName] | None] = {}
+        self._venues: dict[bytes, Sequence[VenueName]] = {}
         self._calendars: TableReader | None = None
         self._called = {account: name for name, account in names.accounts.items()}
         self.party = self._configured(config.party)
@@ -110,8 +108,9 @@ class Market:
     async def open(cls, client: Client, config: TenantConfig, keypair: Keypair) -> Market:
         """Create a tenant's view of the ledger.
 
-        Raises InvalidInput if the ledger lacks a name of the configuration, or the key cannot sign.
+        Raises InvalidInput if the ledger has retired rules or lacks a configured name, or the key cannot sign.
         """
+        await require_business_rules(client)
         accounts = [name for each in config.sessions for name in each.accounts.values() if name != ALL]
         market = cls(client, config, await _fetch_some_names(client, [config.party, config.venue, *accounts], []))
         market.is_venue = "venue" in (await client.party(market.party)).roles and market._venue in (b"", market.party)
@@ -147,7 +146,7 @@ class Market:
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s
             self._venues = {}
-            self._described, self._found, self._rules_version = {}, {}, 0
+            self._described, self._found = {}, {}
 
     async def _fresh_names(self, text: str = "") -> Names:
         """Read the assets again, and look up one party's name."""
@@ -165,7 +164,7 @@ class Market:
                 )
             self._looked_up.add(text)
             self._called |= {account: name for name, account in self._names.accounts.items()}
-            self._described, self._found, self._rules_version = {}, {}, 0
+            self._described, self._found = {}, {}
         return self._names
 
     async def _is_download_cheaper(self) -> bool:
@@ -372,13 +371,8 @@ class Market:
         known = self._venues  # Another session's round may replace the cache meanwhile.
         if security not in known:
             known[security] = await fetch_venues(self.client, security)
-        venues = known[security]
         default = {self._config.mic: self._venue.hex()} if self._config.mic and self._venue else {}
-        return None if venues is None else read_place([text], venues, {**default, **self._config.venues})
-
-    async def has_rule(self, gate: Gate) -> bool:
-        self._rules_version = self._rules_version or (await read_standing(self.client)).in_force
-        return gate.applies(self._rules_version)
+        return read_place([text], known[security], {**default, **self._config.venues})
 
     async def calendar(self, security: bytes, name: str = "") -> CalendarRow:
         """Return the calendar of this name, or else that of the security's register."""

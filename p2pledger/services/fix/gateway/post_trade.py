@@ -15,7 +15,6 @@ from typing import Final
 from p2pledger.client.api.preparing.own_sides import fetch_side_status
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_place_of_trade
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.decimals import exactly, make_context
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
@@ -273,9 +272,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     if not (currency := _currency(report) or (code_of(book.money) if book else "")):
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
     money = await market.asset(currency, [book.money] if book else [])
-    if (is_required := session.requires_face_value) is None:
-        is_required = await market.has_rule(Gate.FACE_VALUES)
-    notation = await _notation(market, report, security, book, requires_face_value=is_required)
+    notation = await _notation(market, report, security, book, requires_face_value=session.requires_face_value)
     notation = notation._replace(charges=_charges(market, report, currency))
     quantity = _quantity(report, Tag.LastQty, notation, market.decimals(security))
     cash = _cash(report, Tag.LastQty, Tag.LastPx, notation, market.decimals(money))
@@ -291,13 +288,12 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     legs = Leg(seller, buyer, security, quantity), Leg(buyer, seller, money, cash)
     if market.is_venue:
         return Instruct(by, salt, Origin.VENUE, b"", reference, trade_day, settle_day, calendar.name, 0, 2, legs)
-    has_own_references = await market.has_rule(Gate.TRADES_SETTLE_ONCE)
     place = await market.place_of_trade(report, security) or StatedPlace()
     return build_side(
         by,
         seller if by == buyer else buyer,
         legs,
-        own_reference=fit_own_reference(report[Tag.TradeReportID]) if has_own_references else "",
+        own_reference=fit_own_reference(report[Tag.TradeReportID]),
         common_reference=reference,
         trade_day=trade_day,
         settle_day=settle_day,

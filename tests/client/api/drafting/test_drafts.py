@@ -17,6 +17,8 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.server.small_node import BANK_KEY, connect, genesis_of, make_directory, running
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 ALICE, BOB = genesis_account_id("alice"), genesis_account_id("bob")
 KEYS = [Keypair.from_seed(bytes([number]) * 32) for number in range(1, 6)]
 BOND, MONEY = asset_id("CND100000017@CSDC"), asset_id("CNY@ICBC")

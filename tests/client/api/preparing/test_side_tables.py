@@ -17,15 +17,14 @@ from tests.client.api.side_tables import CALENDAR, SHARED, TODAY, both_sides, ma
 from tests.example_programs import REPOSITORY
 
 
-@pytest.mark.parametrize(("rules", "signatures"), [(9, 4), pytest.param(8, 80, marks=pytest.mark.slow)])
-async def test_a_refused_side_leaves_the_others_and_a_repeat_doubles_nothing(rules, signatures):
-    async with local_cluster(rules=rules) as cluster:
+async def test_a_refused_side_leaves_the_others_and_a_repeat_doubles_nothing():
+    async with local_cluster(rules=9) as cluster:
         ledger = await market(cluster)
         before, rows = await bonds(ledger, "broker-2"), both_sides(40)
         rows[6]["quantity"] = 0
         outcomes = await ledger.enter_sides(rows, **SHARED)
         assert {at: each.reason for at, each in enumerate(outcomes) if not each.ok} == {6: Reason.ZERO_AMOUNT}
-        assert len({each.signatures for each in await signed_of(ledger, outcomes)}) == signatures
+        assert len({each.signatures for each in await signed_of(ledger, outcomes)}) == 4
         await settles(ledger, before + 39)
         rows[6]["quantity"] = 1
         again = await ledger.enter_sides(rows, **SHARED)

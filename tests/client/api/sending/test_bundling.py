@@ -22,16 +22,15 @@ async def trade_concurrently(ledger, quantities):
     return [outcomes[at] for at in range(len(quantities))]
 
 
-@pytest.mark.parametrize("rules", [9, pytest.param(8, marks=pytest.mark.slow)])
-async def test_concurrent_trades_share_signatures_and_keep_their_outcomes(rules):
-    async with local_cluster(rules=rules) as cluster:
+async def test_concurrent_trades_share_signatures_and_keep_their_outcomes():
+    async with local_cluster(rules=9) as cluster:
         ledger = await cluster.ledger()
         before = await bonds(ledger, "broker-2")
         outcomes = await trade_concurrently(ledger, [1] * 19 + [10**15])
         assert [each.reason for each in outcomes] == [Reason.OK] * 19 + [Reason.INSUFFICIENT_FREE]
         assert await bonds(ledger, "broker-2") == before + 19
         signatures = {each.signatures for each in await signed_of(ledger, outcomes)}
-        assert len(signatures) < 5 if rules == 9 else len(signatures) == 20
+        assert len(signatures) < 5
         [alone] = await signed_of(ledger, await trade_concurrently(ledger, [1]))
         assert not alone.path
 

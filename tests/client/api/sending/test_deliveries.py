@@ -41,6 +41,8 @@ from tests.engine.server.small_node import (
     signed,
 )
 
+pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
+
 GENESIS = genesis_of(1)
 
 

@@ -1,0 +1,65 @@
+"""The members of a founded network, each with only its own keys, upgrade its rules with one command each."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from p2pledger.client.access.founding import FoundingFile
+from p2pledger.primitives.chain.genesis import founding_defaults
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from tests.cli.commands import environment
+from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, Market, issue_cash, ok, pay
+from tests.polling import wait_until
+from tests.retired_rules import retired_rules_allowed
+
+NAMES = "ABCD"
+
+
+def write_founding(market, rules):
+    for name in NAMES:
+        market.init(name, *(KEEPER if name == "A" else ("--role", "broker")))
+    market.draft(list(NAMES))
+    parameters = founding_defaults("consortium", "simplex", rules, None) | {"epoch_blocks": 6}
+    drafted = FoundingFile.load(market.founding)
+    head = {"name": "m", "time_ms": drafted.time_ms, "rules": rules}
+    market.founding.write_text(FoundingFile.make(head, parameters, drafted.members).annotated_text)
+
+
+def test_retired_rules_are_not_signed(market: Market) -> None:
+    write_founding(market, 8)
+    refusal = market.tried("A", "network", "genesis", "sign", market.founding, "--accept-risk", "--json")
+    assert refusal.values["code"] == "old_rules"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rules", [1, pytest.param(3, marks=pytest.mark.full_size), 5])
+def test_each_member_runs_one_command(market: Market, rules: int) -> None:
+    write_founding(market, rules)
+    with retired_rules_allowed():
+        signatures = [market.sign(name) for name in NAMES]
+    ok("network", "genesis", "assemble", market.founding, *signatures, "--out", market.network)
+    for name in NAMES:
+        market.at(name, "node", "join", market.network)
+    market.start(*NAMES)
+    for name in NAMES:
+        assert "business is refused" in market.healthy(name)["rules_notice"]
+    with retired_rules_allowed():
+        issue_cash(market)
+    assert market.tried("A", "tx", "transfer", "A", "B", CASH, 1, "--json").values["code"] == "old_rules"
+
+    command = [sys.executable, "-m", "p2pledger", "network", "rules", "upgrade", "--wait", "--json", "-d"]
+    runs = [subprocess.Popen([*command, market.home / x], stdout=subprocess.PIPE, env=environment()) for x in "ABC"]
+    try:
+        answers = [json.loads(each.communicate(timeout=PATIENCE_S)[0]) for each in runs]
+    finally:
+        for each in runs:
+            each.kill()
+            each.wait()
+    assert [each.get("in_force") for each in answers] == [NEWEST_RULES] * 3, answers
+
+    pay(market, "A", "A", "B", 7)
+    wait_until(lambda: not market.healthy("D")["rules_notice"])  # A quorum was enough.
+    assert market.at("D", "network", "rules", "upgrade")["in_force"] == NEWEST_RULES
+    assert [line["free"] for line in market.at("B", "holdings", "B")["holdings"]] == [7]
