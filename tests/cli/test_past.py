@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from typer.main import get_command
 
+from p2pledger import accept_risk
 from p2pledger.cli.app import app
 from p2pledger.client import programs
 from p2pledger.lab.demo import rscoin
@@ -170,7 +171,8 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
         done = p2pledger(*line.split(), *place)
         assert done.code == 0, done.talk
     entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
-    ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
+    with accept_risk():  # The new roles drop one.
+        ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
     ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
     ledger.market.set_book(venue="broker-8", symbol="BOND", security=BOND, money=CASH, tick="1", lot=1).check()
     order = ledger.sell("broker-1", "BOND", 5, price="100").check().made
