@@ -10,7 +10,7 @@ including the blocks that settle it on the next day. Each figure is the lowest o
     work      the charge for the item's operations, in microseconds, without surcharges
     python    the share of transactions that left the bulk path
 
-It imports released paths only, so PYTHONPATH can select an earlier checkout.
+PYTHONPATH can select a checkout of the previous release.
 """
 
 from __future__ import annotations
@@ -255,7 +255,7 @@ def instructions(market: Market, by_venue: bool = False, factor: int = 1) -> lis
 
 
 def own_sides(market: Market, pair: Sequence[bytes] = ()) -> list[Instruct]:
-    """Return the seller's and the buyer's side of a trade, as an import makes them. It needs 0.5.0 or later."""
+    """Return the seller's and the buyer's side of a trade, as an import makes them."""
     from p2pledger.primitives.market.instructions import own_reference_salt
 
     *drawn, share, quantity = market.draw()
@@ -368,7 +368,7 @@ def many_customers(market: Market) -> None:
 
 
 def sub_accounts(market: Market) -> None:
-    from p2pledger.primitives.market.parties import OpenSubAccount  # Releases up to 0.4.0 lack it.
+    from p2pledger.primitives.market.parties import OpenSubAccount
 
     for party, broker, _ in market.customers:
         opening = OpenSubAccount(broker, market.salt(), party)

@@ -19,6 +19,11 @@ from tests.client.api.market_calls import CASH
 PAYMENT = "broker-1", "broker-2", CASH, 1
 
 
+async def no_ages(start):
+    """Answer as a node that remembers no block's age."""
+    return {}
+
+
 @pytest.fixture(scope="module")
 def cluster():
     with sync.Cluster(1, seed=7, processes=False, index=True) as running:
@@ -37,9 +42,8 @@ def test_a_stream_from_now_begins_when_it_is_opened(cluster):
 @pytest.mark.slow
 @pytest.mark.parametrize(("has_outage", "has_ages"), [(False, True), (True, True), (False, False)])
 def test_a_blocked_event_loop_misses_no_payment(cluster, monkeypatch, has_outage, has_ages):
-    if not has_ages:  # As with a node of release 0.5.0.
-        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
-        monkeypatch.setattr("p2pledger.client.api.sending.clocks.CLOCK_QUERY", "unknown")
+    if not has_ages:
+        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.StreamStart._read_ages", no_ages)
     payer = cluster.ledger("broker-1")
 
     def pay():
@@ -93,7 +97,7 @@ def test_a_payment_that_is_in_flight_at_the_opening_is_not_missed(cluster, monke
         "p2pledger.client.api.reading.stream_start._MARGIN_MS", 0
     )  # As if finality had stalled for longer.
     if source == "block times":
-        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
+        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.StreamStart._read_ages", no_ages)
     payer, is_proposed, is_opened = cluster.ledger("broker-1"), Event(), Event()
 
     def stall(name):
@@ -137,7 +141,7 @@ def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, s
     monkeypatch.setattr("p2pledger.client.api.reading.stream_start._MARGIN_MS", 1_000 * margin_s)
     monkeypatch.setattr("p2pledger.client.api.reading.stream_start._PROMPT_MS", 0)
     if source == "block times":
-        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
+        monkeypatch.setattr("p2pledger.client.api.reading.stream_start.StreamStart._read_ages", no_ages)
     payers = {name: cluster.ledger(name) for name in ("broker-1", "broker-3")}
     proposed, is_opened = [Event(), Event()], Event()
     finalise, build = Node._try_finalise, Node._try_build
@@ -182,9 +186,8 @@ def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, s
 
 
 @pytest.mark.slow
-def test_a_fast_clock_hides_no_payment_at_a_node_of_0_5_0(cluster, monkeypatch):
-    monkeypatch.setattr("p2pledger.client.api.reading.stream_start.BLOCK_AGES_QUERY", "unknown")
-    monkeypatch.setattr("p2pledger.client.api.sending.clocks.CLOCK_QUERY", "unknown")
+def test_a_fast_clock_hides_no_payment_where_block_times_decide(cluster, monkeypatch):
+    monkeypatch.setattr("p2pledger.client.api.reading.stream_start.StreamStart._read_ages", no_ages)
     monkeypatch.setattr("p2pledger.client.api.reading.stream_start._PROMPT_MS", 60_000)
     an_hour_ahead = SimpleNamespace(monotonic=time.monotonic, time_ns=lambda: time.time_ns() + 3_600 * 10**9)
     monkeypatch.setattr("p2pledger.client.api.reading.stream_start.time", an_hour_ahead)

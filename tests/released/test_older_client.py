@@ -1,4 +1,4 @@
-"""A client of the previous release keeps paying under the newest rules, but cannot read their transactions."""
+"""Clients and nodes of this release and of the previous one do business with each other, or refuse by name."""
 
 import os
 import subprocess
@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from p2pledger import sync
+from p2pledger import RequestFailed, sync
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.released.history import RELEASED, environment_of, program_of
 
@@ -49,3 +49,23 @@ def test_a_client_of_0_7_0_is_refused_only_the_transactions_of_version_10(p2pled
         shown = run_old("block", "show", amended.height)
         assert (shown.stdout, "rules version 10: upgrade p2pledger" in shown.stderr) == ("", True)
         assert "internal error" not in shown.stderr
+
+
+@pytest.mark.slow
+def test_a_node_of_0_7_0_serves_this_client_and_refuses_the_newer_views_by_name(p2pledger, tmp_path):
+    run_old = partial(run_client, program_of(RELEASED[-1]), tmp_path / "cluster")
+    assert run_old("cluster", "up", "--detach", "--no-explorer").returncode == 0
+    try:
+        for words in (
+            ("holdings", "broker-1"),
+            ("contract", "list", "broker-1"),
+            ("network", "validators", "attendance"),
+        ):
+            assert p2pledger(*words, "-d", tmp_path / "cluster").code == 0, words
+        with sync.connect(tmp_path / "cluster") as ledger:
+            assert [ledger.transfer(*PAYMENT, once="key").check().is_repeat for _ in range(2)] == [False, True]
+            with pytest.raises(RequestFailed, match="upgrade it") as caught:
+                ledger.client.account_keys(ledger.client.genesis.members[0].account)
+            assert caught.value.code == "unknown_view"
+    finally:
+        run_old("cluster", "down")

@@ -321,9 +321,8 @@ def status(
     else:
         print(f"{institution.card.name} is {health.state.replace('_', ' ')}: {health.sentence}")
         print(f"height {health.height:,}, epoch {health.epoch:,}, state root {health.state_root}")
-        if health.release:
-            skew = "" if health.clock_skew_ms is None else f", clock skew {health.clock_skew_ms / 1_000:+,.3f} s"
-            print(f"release {health.release} (rules up to {health.rules}){skew}")
+        skew = "" if health.clock_skew_ms is None else f", clock skew {health.clock_skew_ms / 1_000:+,.3f} s"
+        print(f"release {health.release} (rules up to {health.rules}){skew}")
         releases = {peer.name: f"{peer.release} (rules up to {peer.rules})" for peer in health.connected}
         skipped = {peer.name: peer.skipped_as.replace("_", " ") for peer in health.performance if peer.skipped_as}
         if peers:

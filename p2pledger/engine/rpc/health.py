@@ -25,7 +25,7 @@ STATES: Final = (*HEALTHY_STATES, "waiting", "connecting", "catching_up", "obser
 class PeerHealth:
     """A connected node, as it describes itself. ``rules``: the newest rules version that it can run.
 
-    ``clock_offset_ms``: its clock minus that of the reporting node; None if its release does not tell its time.
+    ``clock_offset_ms``: its clock minus that of the reporting node; None until it is measured.
     """
 
     name: str
@@ -68,8 +68,7 @@ class Health:
 
     ``unheard`` names the validators that are disconnected or silent. ``clock_skew_ms`` is the machine's clock minus the
     median of the other validators' clocks, if any is known. ``ledger_ahead_ms`` is how far the newest final block is
-    ahead of the machine's clock. ``clock_problem`` is a message if either exceeds ``max_drift_ms``. Older releases
-    report none of the fields that have defaults.
+    ahead of the machine's clock. ``clock_problem`` is a message if either exceeds ``max_drift_ms``.
     """
 
     state: str

@@ -255,7 +255,7 @@ def _offset(offset_ms: int) -> str:
 
 def _release_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
     known = {peer.name: (peer.rules, peer.release) for health in healths.values() for peer in health.connected}
-    known |= {name: (health.rules, health.release) for name, health in healths.items() if health.release}
+    known |= {name: (health.rules, health.release) for name, health in healths.items()}
     found = [
         f"{release} (rules up to {rules}): {_joined(sorted(x for x in known if known[x] == (rules, release)), ', ')}"
         for rules, release in sorted(set(known.values()))

@@ -433,7 +433,7 @@ class Market:
                 await self.client.posted_drafts(account, after=b"\xff" * 32)
                 self._is_readable[account] = True
             except RequestFailed as error:
-                if error.code not in ("not_entitled", "unknown_view"):
+                if error.code != "not_entitled":
                     raise
                 self._is_readable[account] = False
         return self._is_readable[account]

@@ -119,7 +119,7 @@ class Sender:
                 try:
                     page = (await self._market.client.posted_drafts(account, after=after)).statement
                 except RequestFailed as error:
-                    if error.code not in ("not_entitled", "unknown_view"):
+                    if error.code != "not_entitled":
                         raise
                     break
                 for line in page.lines:

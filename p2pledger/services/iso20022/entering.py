@@ -471,7 +471,7 @@ class Gateway:
         try:
             return bool(calendar) and (await self.client.netting(calendar)).statement.mode != "gross"
         except RequestFailed as error:
-            if error.code not in ("unknown_market", "unknown_view"):
+            if error.code != "unknown_market":
                 raise
             return False
 

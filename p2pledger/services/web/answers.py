@@ -5,7 +5,7 @@ this process has reported an outcome, so a response shows earlier writes. If the
 response is marked stale. A submission reads no state, so it waits for neither a thread nor the index.
 
 The parameters ``consistency`` and ``min_height`` require a height: without it the request fails. They are not headers,
-because an earlier release would ignore a header and answer without the guarantee.
+because a server that does not know a header would answer without the guarantee.
 """
 
 from __future__ import annotations

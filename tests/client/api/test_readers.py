@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.reading.transaction_lookup import outcome_from_blocks
+from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table, holding_key
@@ -221,10 +221,10 @@ async def test_a_forgotten_outcome_is_found_in_blocks_that_one_may_not_read(conf
                            (Transfer(BOB, ALICE, CASH, 1),))  # fmt: skip
         signed = body.sign([KEYS["bob"]])
         [told] = await bob.submit_and_wait([signed])
-        found = await outcome_from_blocks(bob, body.id, signed)
+        found = await OutcomeSearch(bob).find(body.id, signed)
         assert (found.id, found.height, found.code, found.time_ms) == (told.id, told.height, 0, told.time_ms)
         never = Transaction(GENESIS.network_id, body.valid_until, bytes([1] * 16), BOB, body.operations)
-        assert (await outcome_from_blocks(bob, never.id, never.sign([KEYS["bob"]]))).code == Reason.EXPIRED
+        assert (await OutcomeSearch(bob).find(never.id, never.sign([KEYS["bob"]]))).code == Reason.EXPIRED
 
 
 @pytest.mark.slow

@@ -28,7 +28,7 @@ _UNANSWERED: Final = ("not_entitled", "too_many_rows")
 async def fetch_entries(client: Queries, instructions: Sequence[Instruct]) -> list[InstructionEntry]:
     """Return what the ledger knows of each instruction, with one query for many.
 
-    Raises RequestFailed ``unknown_view`` at a node of an earlier release.
+    Raises RequestFailed ``unknown_view`` at a node of 0.7.0.
     """
     entries: list[InstructionEntry] = []
     for batch in _batches(instructions):

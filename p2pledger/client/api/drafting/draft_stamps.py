@@ -59,7 +59,7 @@ async def with_stamp(
             raise InvalidInput("this draft takes no idempotency key", why="its operations count once", code="usage")
         return operations
     clock = await read_node_clock(client)
-    if clock is None or not StampDraft.exists_in(clock.rules_version):
+    if not StampDraft.exists_in(clock.rules_version):
         if once:
             why, hint = "two drafts with one key would both settle", "See 'p2pledger docs upgrading'"
             raise InvalidInput("a draft's key needs rules version 10", why=why, hint=hint, code="not_in_force")
@@ -86,7 +86,7 @@ async def require_usable(client: Client, draft: Draft, route: Route) -> None:
     if not _needs_stamp(body.operations):
         return
     clock, stamp = await read_node_clock(client), body.operations[-1]
-    if clock is None or not StampDraft.exists_in(clock.rules_version):
+    if not StampDraft.exists_in(clock.rules_version):
         await require_single_route(client, draft, route)
     elif not isinstance(stamp, StampDraft):
         why = "it could settle twice, or after a split in the new units"

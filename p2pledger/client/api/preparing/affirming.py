@@ -34,7 +34,6 @@ _HINTS: Final = {
     "ambiguous": "Use 'p2pledger instruction correct' with a side's identifier, or 'enter' for a new booking",
     "identifier_used": "An own reference names one booking. If their instruction repeats it, reject that",
     "not_affirmable": "'p2pledger instruction show' shows the instruction",
-    "unknown_view": "The node's release is too old. Use 'p2pledger instruction enter' or 'correct' for your side",
 }
 
 

@@ -128,7 +128,7 @@ class SideDefaults:
             try:
                 lines = (await client.view(CashTolerances, "cash_tolerances", calendar)).statement.lines
             except RequestFailed as error:
-                if error.code not in ("unknown_view", "unknown_calendar"):  # The ledger refuses the second.
+                if error.code != "unknown_calendar":  # The ledger refuses that.
                     raise
                 lines = ()
             self._tolerances[calendar] = [CashTolerance(line.asset, line.amount) for line in lines]
@@ -155,19 +155,19 @@ async def fetch_own_sides(client: Queries, account: bytes, own_reference: str) -
     try:
         return (await client.view(OwnSides, "own_sides", account, fit_own_reference(own_reference))).statement
     except RequestFailed as error:
-        if error.code not in ("unknown_view", "not_entitled", "too_many_rows"):
+        if error.code not in ("not_entitled", "too_many_rows"):
             raise
         return OwnSides(account, ())
 
 
 async def fetch_side_status(client: Queries, identifier: bytes) -> SideStatus | None:
-    """Return a side's state; None if the node lacks the side or the view, or hides the side."""
+    """Return a side's state; None if the node lacks or hides it."""
     from p2pledger.primitives.responses.matching import SideStatus
 
     try:
         return (await client.view(SideStatus, "side_status", identifier)).statement
     except RequestFailed as error:
-        if error.code not in ("unknown_view", "unknown_instruction", "retired", "not_entitled"):
+        if error.code not in ("unknown_instruction", "retired", "not_entitled"):
             raise
         return None
 
@@ -215,7 +215,7 @@ async def warn_of_rivals(
     affirmed = {(x.instruction, x.account) for x in operations if isinstance(x, Affirm) and not x.separate}
     asked = tuple({key for key, _ in affirmed} - {x.id for x in operations if isinstance(x, Instruct)})
     for at in range(0, len(asked), _RIVALS_AT_ONCE):
-        with suppress(RequestFailed):  # An older node lacks the view.
+        with suppress(RequestFailed):  # A missing warning must not stop the call.
             for line in (await client.view(Rivals, "rivals", asked[at : at + _RIVALS_AT_ONCE])).statement.lines:
                 if (line.reference, line.account) in affirmed:
                     (warn or logging.getLogger("p2pledger").warning)(escape_invisible(line.sentence))

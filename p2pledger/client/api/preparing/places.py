@@ -70,13 +70,13 @@ def require_one_place(operation: Operation) -> None:
 
 
 async def fetch_place_of_trade(client: Queries, identifier: bytes) -> PlaceOfTrade:
-    """Return an instruction's place of trade; no place if the node lacks the instruction or the view, or hides it."""
+    """Return an instruction's place of trade; no place if the node lacks or hides the instruction."""
     from p2pledger.primitives.responses.matching import NO_PLACE
 
     try:
         return (await client.place_of_trade(identifier)).statement
     except RequestFailed as error:
-        if error.code not in ("unknown_view", "unknown_instruction", "retired", "not_entitled"):
+        if error.code not in ("unknown_instruction", "retired", "not_entitled"):
             raise
         return NO_PLACE
 

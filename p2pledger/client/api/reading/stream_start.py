@@ -4,8 +4,8 @@ The node is asked as soon as the stream is opened. A blocking caller waits for t
 loop cannot wait there, and may be busy or cut off while a payment becomes final. So the answer moves back to the last
 block that was final at the node before the opening. That compares only durations, so no wrong clock can hide a payment.
 
-Block times decide if the node does not remember that block, or if its release reports no ages. They date proposals,
-not finality, so the stream then starts early: it may show an older payment, rather than miss a newer one.
+Block times decide if the node does not remember that block. They date proposals, not finality, so the stream then
+starts early: it may show an older payment, rather than miss a newer one.
 
 A late answer may follow an outage, through which any number of blocks have waited for finality. They look like the last
 blocks of an idle network, so the stream then goes back to the last block that the client knew. The library reads one
@@ -92,24 +92,13 @@ class StreamStart:
         return max(min([last_old - 1, *ages_ms]), self._seen_height)
 
     async def _read_ages(self) -> dict[int, int]:
-        """Return, by height, how long the node's last blocks have been final there. Release 0.5.0 reports none."""
-        try:
-            answer = await self._client.query(BLOCK_AGES_QUERY)
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_query":
-                raise
-            return {}
+        """Return, by height, how long the node's last blocks have been final there."""
+        answer = await self._client.query(BLOCK_AGES_QUERY)
         return dict(decode_reply(BlockAgesAnswer, BLOCK_AGES_QUERY, answer).lines)
 
     async def _read_node_time_ms(self) -> int:
-        """Return the node's Unix time, which release 0.5.0 reports too, or else this machine's."""
-        try:
-            time_ms = NodeRelease.decode(await self._client.query(RELEASE_QUERY)).time_ms
-        except RequestFailed as refusal:
-            if refusal.code != "unknown_query":
-                raise
-            time_ms = None
-        return time_ms or time.time_ns() // 1_000_000
+        """Return the node's Unix time."""
+        return NodeRelease.decode(await self._client.query(RELEASE_QUERY)).time_ms or 0
 
     def _elapsed_ms(self) -> int:
         return ceil(1_000 * (time.monotonic() - self._opened_s))

@@ -116,11 +116,6 @@ async def classify_refusal(
     return latest if latest.height > outcome.height else outcome
 
 
-async def outcome_from_blocks(client: Queries, identifier: bytes, signed: bytes) -> Outcome:
-    """Search the blocks in which a transaction was valid for its outcome."""
-    return await OutcomeSearch(client).find(identifier, signed)
-
-
 async def outcomes_from_index(client: Queries, wanted: Collection[bytes]) -> tuple[int, dict[bytes, Outcome]]:
     """Return the height of the node's index, and the outcomes that it has, by id.
 

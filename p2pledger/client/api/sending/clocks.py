@@ -13,7 +13,6 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.reading.queries import Queries
-from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.responses.queries import CLOCK_QUERY, ClockAnswer
@@ -23,14 +22,9 @@ _MAX_DOUBTFUL_AGE_MS: Final = 1_000
 """While the clocks differ, the node's may be corrected at any moment."""
 
 
-async def read_node_clock(client: Queries) -> ClockAnswer | None:
-    """Return the clock of a client's node, or None if the node's release does not report it."""
-    try:
-        return decode_reply(ClockAnswer, CLOCK_QUERY, await client.query(CLOCK_QUERY))
-    except RequestFailed as refusal:
-        if refusal.code != "unknown_query":
-            raise
-    return None
+async def read_node_clock(client: Queries) -> ClockAnswer:
+    """Return the clock of a client's node."""
+    return decode_reply(ClockAnswer, CLOCK_QUERY, await client.query(CLOCK_QUERY))
 
 
 class SigningClock:

@@ -95,7 +95,7 @@ async def find_outcomes(client: SharedReads, account: bytes, key: str, at_ms: in
     """Return an account's successes with an idempotency key that have not expired at ``at_ms``, the earliest first."""
     require_key(key)
     [(_, uses)] = await _read_uses(client, [_query(account, Once(key_digest(key), b"", b"", earliest_ms=at_ms))])
-    return [_to_outcome(line, is_repeat=False) for line in uses.lines] if uses else []
+    return [_to_outcome(line, is_repeat=False) for line in uses.lines]
 
 
 async def find_first_of_call(
@@ -111,7 +111,7 @@ async def find_first_of_call(
 async def is_use_live(client: SharedReads, account: bytes, once: Once, transaction: bytes, at_ms: int) -> bool:
     """Return whether the ledger has a transaction's use of a key, and it has not expired at ``at_ms``."""
     [(_, uses)] = await _read_uses(client, [_query(account, replace(once, earliest_ms=at_ms), transaction)])
-    return uses is None or any(line.transaction == transaction for line in uses.lines)
+    return any(line.transaction == transaction for line in uses.lines)
 
 
 def describe_old_repeat(key: str, first: Outcome, now_ms: int) -> str:
@@ -141,7 +141,7 @@ async def find_first_of_refused(client: SharedReads, refused: Sequence[tuple[byt
     while True:
         with allow_stale():
             answers = await _read_uses(client, queries)
-        if all(uses is None or height >= min_height for height, uses in answers):
+        if all(height >= min_height for height, uses in answers):
             break
         await trio.sleep(_LAG_PAUSE_S)
         await client.fail_over_if_needed()
@@ -156,22 +156,20 @@ def _query(account: bytes, once: Once, transaction: bytes = b"") -> ReadRequest:
     return "view", ("key_uses", arguments)
 
 
-async def _read_uses(client: SharedReads, queries: Sequence[ReadRequest]) -> list[tuple[int, KeyUses | None]]:
-    """Return the height and the response of each query. A node of an earlier release has no response."""
-    found: list[tuple[int, KeyUses | None]] = []
+async def _read_uses(client: SharedReads, queries: Sequence[ReadRequest]) -> list[tuple[int, KeyUses]]:
+    """Return the height and the response of each query."""
+    found: list[tuple[int, KeyUses]] = []
     for reply in await client.read_shared(ViewAnswer, queries):
         if isinstance(reply, ViewAnswer):
             found.append((reply.height, unpack(KeyUses, reply.statement)))
-        elif reply.code == "unknown_view":
-            found.append((0, None))
         else:
             raise reply
     return found
 
 
-def _own_outcome(uses: KeyUses | None, account: bytes, public_keys: Collection[bytes]) -> Outcome | None:
+def _own_outcome(uses: KeyUses, account: bytes, public_keys: Collection[bytes]) -> Outcome | None:
     """Return the first use by this account or by one of these keys. Anybody else may have copied a call's digests."""
-    for line in uses.lines if uses else ():
+    for line in uses.lines:
         if line.account == account or any(key[:DIGEST_BYTES] == line.signer for key in public_keys):
             return _to_outcome(line, is_repeat=True)
     return None

@@ -131,7 +131,7 @@ class SettlementViews(Views):
 
     @checks_arguments
     async def penalty_details(self, party: Account, *, after: bytes = b"") -> Viewed[PenaltyDetails]:
-        """Like ``penalties``, with each ``cause`` and the party's ``own_reference``. Nodes up to 0.5.0 lack it."""
+        """Like ``penalties``, with each ``cause`` and the party's ``own_reference``."""
         return await self.view(PenaltyDetails, "penalty_details", party, after)
 
     @checks_arguments

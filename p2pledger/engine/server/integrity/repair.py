@@ -7,8 +7,8 @@
     finalisation            the validators of its epoch
     validator-set proof     the validators of the epoch before, who may have retired; so also a stored block or snapshot
 
-The functions here are synchronous, and read no clock. They use only queries that earlier releases answer too, except
-``block_parts``, which goes to a peer that reports its own copy as damaged.
+The functions here are synchronous, and read no clock. The query ``block_parts`` goes only to a peer that reports its
+own copy as damaged.
 """
 
 from __future__ import annotations

@@ -25,18 +25,16 @@ class Attendance:
     missed: int
     withheld: int
     excused: int
-    passed: int = 0
+    passed: int
 
-    def values(self, *, with_passed: bool = False) -> tuple[Value, ...]:
-        """Return the entry of an answer. Clients before 0.7.0 read six fields, and get passed turns as excused."""
-        return astuple(self) if with_passed else (*astuple(self)[:5], self.excused + self.passed)
+    def values(self) -> tuple[Value, ...]:
+        return astuple(self)
 
     @classmethod
     def decode(cls, values: Value) -> Attendance:
         """Decode an entry. Raises PeerFault if it is malformed."""
-        counts = 5 if isinstance(values, tuple | list) and len(values) == 7 else 4
-        fields = Fields(values, what="attendance", count=2 + counts)
-        return cls(fields.text("name"), fields.binary("key"), *(fields.integer("count") for _ in range(counts)))
+        fields = Fields(values, what="attendance", count=7)
+        return cls(fields.text("name"), fields.binary("key"), *(fields.integer("count") for _ in range(5)))
 
 
 def attendance_of(node: ReadOnlyNode, other_names: Mapping[bytes, str]) -> list[Attendance]:

@@ -108,7 +108,7 @@ class OperatorServices:
 
     def _answer_attendance(self, query: Query) -> Answer:
         node = self._peer.node
-        lines = tuple(line.values(with_passed=bool(query.arguments)) for line in self._attendance())
+        lines = tuple(line.values() for line in self._attendance())
         return Answer(query.request, "", (node.proposal_counts.since_ms, int(node.validates_proposals), lines))
 
     def _answer_has_called(self, query: Query) -> Answer:
