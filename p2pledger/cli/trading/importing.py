@@ -97,6 +97,10 @@ def import_files(
             help="A further trade, although another party has stated similar terms; may be repeated.",
         ),
     ] = None,
+    is_partial: Annotated[
+        bool,
+        typer.Option("--partial", help="The files have only some of their days' trades."),
+    ] = False,
     place_of_trade: Annotated[
         str,
         typer.Option(
@@ -164,6 +168,7 @@ def import_files(
         correct=correct,
         reverse=reverse,
         separate=separate or (),
+        partial=is_partial,
     )
     if sending.as_json:
         values = asdict(report)
@@ -298,6 +303,8 @@ def _print_discrepancies(report: Report) -> None:
         print(table(("discrepancy", "trade", "row", "on the ledger"), lines))
     if more := report.discrepancy_count - len(lines):
         print(f"and {more:,} more")
+    if any(each.kind == "missing" for each in report.discrepancies):
+        say("A reloaded file is compared with the whole day. If it has only some of the day's trades, give --partial")
 
 
 def _print(report: Report) -> None:

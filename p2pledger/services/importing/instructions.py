@@ -71,6 +71,8 @@ class Options(NamedTuple):
     reverse: bool = False
     separate: frozenset[bytes] = frozenset()
     """The salts of the references that are declared further trades."""
+    is_partial: bool = False
+    """Whether the files have only some of their days' trades."""
 
     def is_separate(self, trade: Trade) -> bool:
         return bool(self.separate) and reference_salt(trade.reference) in self.separate

@@ -399,7 +399,7 @@ class Pairing:
 
     def _may_repeat(self, trade: Trade, line: FirmTrade) -> bool:
         """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
-        return not trade.by and (line.is_unattributed or not (line.reference and trade.common_reference))
+        return line.is_unattributed or not (trade.by or (line.reference and trade.common_reference))
 
     async def _load_bookings(self, firm: bytes, stated: _Stated, sender: Sender) -> None:
         for line in (await fetch_all_pages(partial(self._market.client.unpaired_bookings, firm))).statement.lines:

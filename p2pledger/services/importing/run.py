@@ -69,6 +69,7 @@ async def import_market(
     correct: bool = False,
     reverse: bool = False,
     separate: Collection[str] = (),
+    partial: bool = False,
 ) -> Report:
     """Import files into the network of a cluster's or an institution's ``directory``, with the keys there.
 
@@ -80,13 +81,14 @@ async def import_market(
 
     With ``correct``, a row that differs from its trade on the ledger cancels and rebooks that trade. With ``reverse``,
     a correction may also undo a settled trade, by an opposite one. ``separate`` has the references of new rows that
-    are further trades, although another party has stated equal or similar terms.
+    are further trades, although another party has stated equal or similar terms. ``partial`` says that the files
+    have only some of their days' trades, so that a reload does not list the others as missing.
     """
     format = format or Format()
     if isinstance(separate, str):
         raise InvalidInput("separate needs a list of references", code="usage")
     salts = frozenset(reference_salt(plain_reference(each)) for each in separate)
-    options = Options(format.references, correct, reverse, salts)
+    options = Options(format.references, correct, reverse, salts, partial)
     async with exclusive(Path(directory), progress):
         remote = RemoteNetwork(Path(directory), node=node)
         with Staging() as staging:
@@ -169,7 +171,7 @@ class _Run:
         self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
         self._standing, self._holdings = Standing(market, staging, sender), Holdings(market, staging, format)
         self._trades = Trades(market, staging, progress, options, format)
-        self._is_correcting = options.correct
+        self._is_correcting, self._is_partial = options.correct, options.is_partial
         self._missing: list[Discrepancy] = []
         self._accounts: set[bytes] = set()
         self._warnings: tuple[str, ...] = ()
@@ -197,7 +199,7 @@ class _Run:
         await trades.check_new(self._sender.has_draft)
         if are_rows_readable:  # Otherwise the trade of a bad row would count as missing.
             trades.pairing.needs_all_trades |= is_reload
-            trades.pairing.lists_missing = trades.repeats_rows
+            trades.pairing.lists_missing = trades.repeats_rows and not self._is_partial
             await trades.pairing.plan(self._sender, trades.search.retired_day)
             self._missing = await trades.pairing.missing() if trades.pairing.lists_missing else []
             await trades.check_pending_sides(self._sender)

@@ -297,6 +297,15 @@ def test_equal_terms_are_refused_if_the_file_names_no_party(firms, first):
     assert firms.delivered() == (15 if first else 29)  # The buyer's sides wait for the seller's.
 
 
+def test_both_blotters_do_not_repeat_a_trade_from_a_file_without_a_party(firms):
+    load_without_party(firms, "A,7,70").check()
+    for party in SELLER, BUYER:
+        assert_refused(firms.load(party, f"{party},7,70"), "from a file without a party")
+    for party in SELLER, BUYER:
+        assert entered(firms.load(party, f"{party},7,70", separate=[party])) == 1
+    assert firms.delivered() == 14
+
+
 def test_a_file_without_a_party_meets_other_files_drafts_and_venues(firms):
     files = [file_without_party(firms, "A,5,50"), firms.file(BUYER, "B,5,50")]
     assert_refused(import_market_sync(files, firms.cluster.directory), "another file")

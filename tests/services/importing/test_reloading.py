@@ -38,6 +38,14 @@ def test_changed_rejected_and_missing_trades_are_listed(firms, p2pledger):
         report.check()
 
 
+def test_a_partial_blotter_gives_the_same_exit_code_at_each_load(firms, p2pledger):
+    firms.load(SELLER, "S-1,7,70").check()
+    words = "import", firms.file(SELLER, "S-2,8,90"), "-d", firms.homes[SELLER]
+    assert [p2pledger(*words, "--partial").code for _ in range(2)] == [0, 0]
+    whole = p2pledger(*words)
+    assert (whole.code, "give --partial" in whole.talk) == (1, True)
+
+
 @pytest.mark.slow
 def test_a_reversed_trade_needs_no_row(firms):
     firms.load(SELLER, "A,1,10", "B,2,20", own_side=False).check()
