@@ -142,8 +142,8 @@ class RunningCommand:
             return ""
         self._is_undecided = True
         return (
-            f"note: the refused transaction may still settle until height {open_until}, so a repeat sends "
-            f"it again, with the same maximum fee. {self.how_to_start_anew}; both could then settle"
+            f"note: the refused transaction may still settle until height {open_until}. Until then a repeat sends it "
+            "again, with the same maximum fee, and afterwards a new one"
         )
 
     def describe_unfinished(self) -> tuple[str, str]:

@@ -88,6 +88,11 @@ def two_notes(ledger, folder):
     return notes(ledger, folder)
 
 
+def legal_document(ledger, folder):
+    two_notes(ledger, folder)
+    return saved(folder, new_name(), "txt")
+
+
 def order(ledger, _):
     return ledger.buy(A, "B", 1, price=4).check().made
 
@@ -217,6 +222,9 @@ COMMANDS = {
     "confidential claw-back": Way(
         f"{BOND} @ {B} --approver COURT --amount 1", two_notes, "pools", needs_key=True, repeat_codes=(1, 0)
     ),
+    "confidential claw-back --amount 2": Way(
+        f"{BOND} broker-3 {B} --approver COURT --document @", legal_document, "pools", repeat_codes=(1, 0)
+    ),
     "tx pay": Way(f"{A} {B} 5", stage="public"),
     "network stake add": Way(f"{A} 5000 CSDC", stage="public"),
     "network stake remove": Way(f"{A} @", stake, "public", repeat_codes=(1, 0)),
@@ -257,6 +265,8 @@ CALLS = {
     "sell": Way(lambda x, _, key: x.sell(B, "B", 1, price=6, once=key)),
     "replace_trading_order": Way(lambda x, made, key: x.replace_trading_order(made, quantity=2, once=key), order),
     "enter_sides": Way(enter_side, lambda *_: new_name()),
+    "draft": Way(lambda x, _, key: x.submit(x.sign(x.draft("transfer", **transfer_call()[1], once=key)))),
+    "draft_of": Way(lambda x, _, key: x.submit(x.sign(x.draft_of([transfer_call()], once=key)))),
     "post": Way(lambda x, path, _: x.post(Draft.load(path), by=A), draft_file),
     "submit": Way(lambda x, path, _: x.submit(Draft.load(path)), signed_file),
     "sign_posted": Way(lambda x, draft, _: x.sign_posted(draft, by=B), posted_trade),

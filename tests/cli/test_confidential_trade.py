@@ -35,8 +35,6 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         assert register("CSRC") == register("CSDC") == expected
         assert "not_entitled" in str(run("confidential", "register", BOND, "broker-1", code=2))
         assert "keeper_down" in str(run("tx", "transfer", "broker-1", "broker-2", BOND, 1, "--confidential", code=4))
-        keyed_draft = "--once", "T-1", "--draft", tmp_path / "keyed.draft"
-        assert "usage" in str(run("tx", "transfer", "broker-1", "broker-2", BOND, 1, *keyed_draft, code=2))
 
         share, draft = "CNE100000007@CSDC", tmp_path / "enable.draft"
         key = p2pledger("confidential", "key", share, "CSRC", *there).data.strip()

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger import P2PLedgerError, sync
 from p2pledger.market.contracts.terms import Terms
-from tests.client.api.market_calls import BOND, CASH
+from tests.client.api.market_calls import BOND, CASH, transfer_call
 from tests.cluster.loans import after, loan
 
 A, B = "broker-1", "broker-2"
@@ -71,3 +71,28 @@ def test_a_contract_is_not_agreed_again_from_its_other_side(cluster, run, tmp_pa
     ):
         assert "identifier_used" in run(*words).data
     assert len(ledger.client.contracts(ledger.names().accounts[A]).statement.lines) == 1
+
+
+@pytest.mark.parametrize(("how", "paid"), [((), 2), (("--once", "D-1"), 1), (("--reference", "INV-1"), 1)])
+def test_two_drafts_with_a_key_or_a_reference_pay_once(cluster, run, tmp_path, how, paid):
+    ledger, files = cluster.ledger(), [tmp_path / name for name in "ab"]
+    before, pay = ledger.holdings(B)[CASH], ("tx", "transfer", A, B, CASH, 1, *how)
+    if ledger.client.genesis.rules < 10:
+        assert run(*pay, "--draft", files[0]).values.get("code") == ("not_in_force" if "--once" in how else None)
+        return
+    for step in (*pay, "--draft"), ("draft", "sign", "--key", cluster.directory / f"keys/{A}.json"):
+        assert [run(*step, file).code for file in files] == [0, 0]
+    assert [run("draft", "send", file).values["reason"] for file in files] == [
+        "ok",
+        "ok" if paid == 2 else "key_reused",
+    ]
+    assert ledger.holdings(B)[CASH] == before + paid
+
+
+def test_a_request_executes_a_draft_that_has_its_key(cluster):
+    ledger = cluster.ledger()
+    if ledger.client.genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    request = ledger.request_approval([ledger.draft_of([transfer_call()], once="D-2")], once="D-2")
+    assert ledger.approve(request).status == "executed"
+    assert code_of(ledger.all_of, [transfer_call()], once="D-2") == "name_reused"

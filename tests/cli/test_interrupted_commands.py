@@ -171,3 +171,30 @@ def test_the_replacement_of_an_expired_transaction_survives_a_second_interruptio
         patch.setattr(Client, "submit_and_wait", lose_success)
         assert pay()[1] == 40
     assert pay()[1] == 40
+
+
+@pytest.mark.slow
+def test_the_maximum_fee_rises_only_after_the_first_transaction_has_expired(p2pledger, monkeypatch):
+    options = {"profile": "public", "engine": "dpos", "overrides": {"replay_window": 20, "least_fee": 2}}
+    with sync.Cluster(["CSDC"], seed=7, processes=False, index=False, **options) as cluster:
+        ledger = cluster.ledger()
+        before = ledger.holdings("broker-2")[CASH]
+
+        def pay(max_fee):
+            words = "tx", "transfer", "broker-1", "broker-2", CASH, 40, "--max-fee", max_fee
+            return p2pledger(*words, "--json", "-d", cluster.directory)
+
+        async def earlier_fee(client):
+            return 1
+
+        assert (pay(1).values["code"], [*cluster.directory.glob("unfinished/*")]) == ("fee_too_low", [])
+        monkeypatch.setattr(Client, "least_fee", earlier_fee)  # The fee rises just after the signing.
+        refused = pay(1)
+        monkeypatch.undo()
+        raised = pay(2)
+        assert (refused.values["reason"], raised.values["code"]) == ("fee_too_low", "interrupted_earlier")
+        assert f"after height {refused.values['valid_until']}" in raised.talk
+        assert "delete" not in refused.talk + raised.talk
+        while ledger.transfer("broker-3", "broker-4", CASH, 1).check().height <= refused.values["valid_until"]:
+            pass
+        assert (pay(2).code, ledger.holdings("broker-2")[CASH]) == (0, before + 40)

@@ -100,8 +100,8 @@ def test_no_way_is_forgotten():
     for name, method in inspect.getmembers(Ledger, inspect.isfunction):
         if not name.startswith("_") and {"once", "timeout_s"} & inspect.signature(method).parameters.keys():
             found.add(name)
-    known = {*WAYS, *names_in(*OWN_STAGE, SETS_A_STATE, PAYS_NOBODY)}
-    assert {name for name in found if not any(f"{name} ".startswith(f"{each} ") for each in known)} == set()
+    groups = tuple(f"{each} " for each in names_in(*OWN_STAGE, SETS_A_STATE, PAYS_NOBODY))
+    assert {name for name in found - WAYS.keys() if not f"{name} ".startswith(groups)} == set()
     for place in OWN_STAGE.values():
         path, test = place.split("::test_")
         assert f"def test_{test}" in (REPOSITORY / "tests" / path).read_text()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -268,7 +269,8 @@ def claw_back(
 ) -> None:
     """Take units from an owner's notes, and pay them out in public. The pool's regulator and a second one sign.
 
-    If only part of a note is taken, the rest is paid to its owner in public, which reveals the owner.
+    If only part of a note is taken, the rest is paid to its owner in public, which reveals the owner. A repeat with the
+    same --document, receiver and amount is refused, whoever the owner is. Give a further seizure its own --once.
 
     \b
     Example: p2pledger confidential claw-back CND100000017@CSDC broker-1 broker-2 --approver PBOC --amount 40
@@ -283,7 +285,23 @@ def claw_back(
     entries = _owned(remote, pool, owner, sending.node, pool.keeper if as_keeper else b"")
     units = sum(entry.amount for entry in entries) if amount == "all" else parse_amount(amount, pool.decimals, asset)
     orders = build_seizure_orders(pool.asset, entries, units, (pool.regulator, second), receiver, _hash(document))
+    if document and not sending.once and (sending.draft is None or _have_drafts_keys(remote, sending.node)):
+        # The key's digest is public, so it must not depend on the owner.
+        terms = (pool.asset + receiver + orders[0].document).hex()
+        sending = replace(sending, once=f"seizure {terms} {amount if amount == 'all' else units}")
     sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)
+
+
+def _have_drafts_keys(remote: RemoteNetwork, node: str) -> bool:
+    import trio
+
+    from p2pledger.primitives.chain.versions import Gate
+
+    async def ask() -> bool:
+        async with remote.connect(node=node) as client:
+            return await client.signing_clock.is_in_force(Gate.HELD_KEYS)
+
+    return trio.run(ask)
 
 
 def _name(remote: RemoteNetwork, account: bytes) -> str:

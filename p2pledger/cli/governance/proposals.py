@@ -381,7 +381,7 @@ def _send(
             operation = await operation_by(client, account, names)
             await _confirm_risks(remote, client, operation, names, is_accepted=accept_risk or sending.simulate)
             if sending.draft is not None:
-                return await write_draft(client, [operation], names, sending.draft, account, None)
+                return await write_draft(client, [operation], names, sending.draft, account, None, sending.once)
             payer, keypairs = await find_payer_and_keys(client, [operation], keys.values(), names)
             transaction = await with_key(client, await client.draft([operation], payer), sending.once)
             ending = await finish(client, transaction, keypairs, simulate=sending.simulate, timeout_s=sending.timeout)

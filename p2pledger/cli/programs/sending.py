@@ -89,7 +89,9 @@ def _send(
 
 async def _drafted(sending: Sending, client: Client, prepared: PreparedCall, path: Path) -> Callable[[], None]:
     first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
-    draft = await write_draft(client, first, prepared.coder.names, path, prepared.operation.by, sending.max_fee)
+    draft = await write_draft(
+        client, first, prepared.coder.names, path, prepared.operation.by, sending.max_fee, sending.once
+    )
     if later:
         say("The files do not fit the draft. Publish them afterwards, with 'p2pledger program publish'")
     return lambda: tell_draft(draft, path, as_json=sending.as_json)

@@ -23,12 +23,18 @@ DraftOption = Annotated[
 
 
 async def write_draft(
-    client: Client, operations: Sequence[Operation], names: Names, path: Path, payer: bytes, max_fee: int | None
+    client: Client,
+    operations: Sequence[Operation],
+    names: Names,
+    path: Path,
+    payer: bytes,
+    max_fee: int | None,
+    once: str = "",
 ) -> Draft:
     """Write an unsigned draft of these operations. Without ``payer``, the first required signer pays."""
     from p2pledger.client.api.ledger_base import build_draft
 
-    draft = await build_draft(client, operations, names, payer=payer, max_fee=max_fee)
+    draft = await build_draft(client, operations, names, payer=payer, max_fee=max_fee, once=once)
     draft.save(path)
     return draft
 

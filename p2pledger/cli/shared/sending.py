@@ -66,8 +66,6 @@ class Sending(Target):
     def __post_init__(self) -> None:
         if self.for_approval and (self.simulate or self.draft is not None or self.max_fee is not None):
             raise InvalidInput("--for-approval cannot be used with --simulate, --draft or --max-fee", code="usage")
-        if self.once and self.draft is not None:
-            raise InvalidInput("--once cannot be used with a draft", hint="A draft settles at most once", code="usage")
 
     def send(
         self,
@@ -207,12 +205,13 @@ async def with_key(
     Raises InvalidInput if an approval request has the key.
     """
     from p2pledger.client.api.sending.idempotency import attach_key
-    from p2pledger.client.api.sending.key_routes import require_not_requested
+    from p2pledger.client.api.sending.key_routes import find_conflicts, may_have_unheld_keys
     from p2pledger.client.api.sending.outbox import digest_of
 
     if not once:
         return transaction
-    await require_not_requested(client, [(transaction.fee_payer, once)])
+    if may_have_unheld_keys(client) and (error := (await find_conflicts(client, [(transaction.fee_payer, once)]))[0]):
+        raise error
     call, limits = (once, request, content or digest_of(transaction.operations)), client.genesis.parameters
     return attach_key(
         transaction,
@@ -254,10 +253,20 @@ async def finish(
     keypairs = list(keypairs)
     if not simulate and (earlier := await _finish_interrupted(client, transaction, keypairs)):
         return earlier
+    if not simulate and current_command().arguments.get("max_fee") is not None:
+        await _require_fee_allowed(client, transaction)
     data = transaction.sign(keypairs)
     if not simulate:
         await current_command().store(data)
     return await ended(client, transaction, data, simulate=simulate, timeout_s=timeout_s)
+
+
+async def _require_fee_allowed(client: Client, transaction: Transaction) -> None:
+    """Refuse a maximum below the present fee. Once signed, the transaction would be undecided until it expires."""
+    fee = await client.least_fee() * len(transaction.operations)
+    if transaction.max_fee < fee and not transaction.operations[0].is_urgent:  # A vote may be free.
+        what = f"the fee is {fee:,}, which is more than --max-fee"
+        raise InvalidInput(what, hint="Nothing was sent. Raise --max-fee, or leave it out", code="fee_too_low")
 
 
 async def _finish_interrupted(
@@ -286,7 +295,8 @@ async def _finish_interrupted(
             height_before = await client.final_height()
         first = await _submit(client, body, data, command.arguments.get("timeout", 60.0))
     except P2PLedgerError as error:
-        error.hint = ". ".join(filter(None, (error.hint, command.how_to_start_anew)))
+        if client.seen_height >= body.valid_until:
+            error.hint = ". ".join(filter(None, (error.hint, command.how_to_start_anew)))
         raise
     if first.ok:
         settled = f"its transaction {first.id.hex()} settled at {time_text(first.time_ms)}"
@@ -296,6 +306,13 @@ async def _finish_interrupted(
             command.require_not_overtaken(settled)
         command.advance()
         return replace(Ending.of_repeat(replace(first, is_repeat=True)), has_settled_now=first.height > height_before)
+    if first.open_until and first.code == Reason.FEE_TOO_LOW and new and new.max_fee > body.max_fee:
+        raise InvalidInput(
+            f"the maximum fee cannot rise while transaction {body.id.hex()} may still settle",
+            why="both would settle if the network lowered its fee",
+            hint=f"Repeat the command after height {first.open_until:,}. The present height is {client.seen_height:,}",
+            code="interrupted_earlier",
+        )
     has_other_signer = first.code == Reason.UNAUTHORISED and new is not None and new.fee_payer != body.fee_payer
     if first.open_until and not has_other_signer:
         return await _describe(client, body, first)
@@ -450,7 +467,7 @@ def send(
             async with remote.connect(node=node) as client:
                 todo = operations(await decimals_of(client, assets))
                 payer, names = remote.consortium.account(signers[0]), await known_names(client, remote)
-                return await write_draft(client, todo, names, path, payer, max_fee)
+                return await write_draft(client, todo, names, path, payer, max_fee, once)
 
         tell_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return None

@@ -48,14 +48,16 @@ from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.reading.shared_reads import ReadAhead, ReadRequest
 from p2pledger.client.api.sending.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.sending.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
-from p2pledger.client.api.sending.key_routes import require_not_requested
+from p2pledger.client.api.sending.key_routes import find_conflicts, may_have_unheld_keys
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
@@ -109,7 +111,7 @@ class LedgerBase:
         self.client = client
         self._resolver = Resolver(client, keypairs, key_files)
         self._fast_path = FastPath(client, self._resolver)
-        self._has_keyed_requests = False
+        self._conflict_batcher = Batcher(client, partial(find_conflicts, client), max_items=4_096, max_in_flight=1)
 
     async def __aenter__(self) -> Self:
         return self
@@ -267,7 +269,7 @@ class LedgerBase:
     ) -> Outcome:
         with ReadAhead(self.client) as guesses:
             intent = await self._prepare_intent(operations, once, timeout_s, guesses=guesses)
-            if intent.may_be_requested:
+            if once:
                 await self._require_not_requested([intent], timeout_s)
             await self.client.execute_intents([intent], timeout_s)
         assert intent.outcome is not None
@@ -309,13 +311,24 @@ class LedgerBase:
         if once:
             written = [fields for _, fields in _expand_trades(operations)]
             intent.ledger_digests = request_digest(operations), content_digest(made, written, digest)
-            # An account that one key controls has no use for approval, so its payments are spared the query.
-            intent.may_be_requested = self._has_keyed_requests or len(prepared.keypairs) > len({*prepared.signers})
+            intent.has_several_keys = len(prepared.keypairs) > len({*prepared.signers})
         return intent
 
     async def _require_not_requested(self, intents: Iterable[TransactionIntent], timeout_s: float) -> None:
-        if calls := [(intent.payer, intent.once) for intent in intents if intent.may_be_requested]:
-            await self._read_with_retry(partial(require_not_requested, self.client, calls), timeout_s)
+        """Compare keys with those of approval requests, where the ledger cannot (``key_routes.py``).
+
+        After the upgrade only earlier requests matter, and an account with one key hardly has any.
+        """
+        if not may_have_unheld_keys(self.client) or not (keyed := [x for x in intents if x.once and x.operations]):
+            return
+
+        async def check() -> None:
+            are_held = await self.client.signing_clock.is_in_force(Gate.HELD_KEYS)
+            if calls := [(each.payer, each.once) for each in keyed if each.has_several_keys or not are_held]:
+                for error in filter(None, await self._conflict_batcher.run(calls, 0)):
+                    raise error
+
+        await self._read_with_retry(check, timeout_s)
 
     async def _find_first(self, once: str, request: bytes, by: object, timeout_s: float) -> Outcome | None:
         """Return the first outcome of a call that cannot be built any more. ``by`` names its signer, if known."""
@@ -642,9 +655,18 @@ def _trade_legs(fields: Mapping[str, FieldInput]) -> list[tuple[str, Mapping[str
 
 
 async def build_draft(
-    client: Client, operations: Sequence[Operation], names: Names, *, payer: bytes = b"", max_fee: int | None = None
+    client: Client,
+    operations: Sequence[Operation],
+    names: Names,
+    *,
+    payer: bytes = b"",
+    max_fee: int | None = None,
+    once: str = "",
 ) -> Draft:
-    """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee."""
+    """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee.
+
+    ``once`` is an idempotency key of the fee payer.
+    """
     from p2pledger.client.api.code.program_files import names_with_descriptions
     from p2pledger.client.api.drafting.draft_stamps import with_stamp
     from p2pledger.client.api.drafting.drafts import Draft
@@ -652,7 +674,7 @@ async def build_draft(
     accounts: tuple[bytes, ...] = (payer,) if payer else ()
     accounts += await _fetch_required_signers(client, operations, may_be_none=bool(payer))
     window = client.genesis.parameters.replay_window
-    stamped = await with_stamp(client, operations)
+    stamped = await with_stamp(client, operations, once, accounts[0])
     transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_heights=window)
     asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
     return Draft(transaction, asked, names=await names_with_descriptions(client, names, operations))
@@ -694,12 +716,12 @@ async def fetch_ledger_names(
     return replace(await ledger._read_with_retry(fetch), keys=keys)
 
 
-async def build_ledger_draft(ledger: LedgerBase, operations: Sequence[Operation]) -> Draft:
+async def build_ledger_draft(ledger: LedgerBase, operations: Sequence[Operation], once: str = "") -> Draft:
     """Like ``build_draft``, but look up the names that the draft displays."""
     names = await ledger._resolver.display_names(fresh=True)
 
     async def build() -> Draft:
-        draft = await build_draft(ledger.client, operations, names)
+        draft = await build_draft(ledger.client, operations, names, once=once)
         for account in draft.asked:
             names.name_of(account)
         draft.text()

@@ -19,6 +19,8 @@ from p2pledger.primitives.market.drafts import StampDraft
 
 _ANSWER_S: Final = 20.0
 RISKS: Final = {
+    Gate.HELD_KEYS: "A direct call and an approval request with one idempotency key can both pay if they race.",
+    Gate.CONTRACTS_AGREED_ONCE: "A contract that both sides agree at the same moment can be entered twice.",
     Gate.GUARDED_AMENDMENTS: "The later of two concurrent amendments, or a late draft of one, undoes the other.",
     Gate.COUPONS_OUTDATE_PRICES: "A bid from before a coupon's record date can pay the full price and lose the coupon.",
     Gate.FIXINGS_WAIT_FOR_THEIR_DAY: "A contract with a greatest age can be fixed at the price of an earlier day.",

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 import trio
 
 from p2pledger.client.api.checks.booking_warnings import report_bookings, require_new_in_file
+from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.checks.hash_locks import confirm_claims
 from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
 from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable
@@ -15,22 +16,30 @@ from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.keys import Recovery
 
 
 class SignatureCalls(LedgerBase):
     @checks_arguments
-    async def draft(self, operation: str, /, **fields: FieldInput) -> Draft:
+    async def draft(self, operation: str, /, *, once: str = NO_KEY, **fields: FieldInput) -> Draft:
         """Like ``do``, but return an unsigned draft with the longest validity that the network allows."""
-        return await self.draft_of([(operation, fields)])
+        return await self.draft_of([(operation, fields)], once=once)
 
     @checks_arguments
-    async def draft_of(self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]]) -> Draft:
-        """Like ``all_of``, but return an unsigned draft."""
+    async def draft_of(
+        self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]], *, once: str = NO_KEY
+    ) -> Draft:
+        """Like ``all_of``, but return an unsigned draft.
+
+        Of all drafts, approval requests and direct calls with one ``once``, only one settles. A draft's key needs rules
+        version 10.
+        """
 
         async def prepare_draft() -> Draft:
-            return await build_ledger_draft(self, await self._build_operations(self._normalise_operations(operations)))
+            made = await self._build_operations(self._normalise_operations(operations))
+            return await build_ledger_draft(self, made, once)
 
         return await self._read_with_retry(prepare_draft)
 
@@ -65,6 +74,7 @@ class SignatureCalls(LedgerBase):
         await self._read_with_retry(lambda: require_single_route(self.client, draft, "file"), timeout_s)
         await self._read_with_retry(lambda: confirm_upgrades(self.client, draft.transaction.operations), timeout_s)
         await self._read_with_retry(lambda: confirm_claims(self.client, draft.transaction.operations), timeout_s)
+        await self._read_with_retry(lambda: confirm_drafted(self.client, draft.transaction.operations), timeout_s)
         if not separate:
             operations, warn = draft.transaction.operations, logging.getLogger("p2pledger").warning
             found = await self._read_with_retry(

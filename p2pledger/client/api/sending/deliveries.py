@@ -133,8 +133,8 @@ class TransactionIntent:
     is_repeat: bool = False
     earlier: OutboxEntry | None = None
     """The transaction whose outcome this call shares, which may leave the outbox before the call is executed."""
-    may_be_requested: bool = False
-    """Whether the payer may have used the idempotency key for an approval request (``key_routes.py``)."""
+    has_several_keys: bool = False
+    """Whether a signer has several keys, and so probably uses approval requests (``key_routes.py``)."""
 
     def is_repeat_on_ledger(self, kept: OutboxEntry) -> bool:
         """Return whether the ledger takes this call and an earlier one with its key for the same."""
@@ -367,7 +367,7 @@ class ReliableSubmitter(Submissions):
         for at, kept in signed.items():
             intents[at].outcome = found[kept.id]
             if kept.is_enforced and intents[at].item is None and found[kept.id].code == Reason.KEY_REUSED:
-                raise idempotency_conflict_error(kept.name)
+                raise idempotency_conflict_error(kept.name, found[kept.id].rule)
 
     async def _sign(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, unless it already has a transaction that may settle."""
@@ -755,10 +755,13 @@ class ReliableSubmitter(Submissions):
         return deferred
 
 
-def idempotency_conflict_error(once: str) -> InvalidInput:
+def idempotency_conflict_error(once: str, why: str = "") -> InvalidInput:
     hint = "Give each transaction its own idempotency key"
     return InvalidInput(
-        f"the idempotency key {once!r} was already used for a different transaction", hint=hint, code="name_reused"
+        f"the idempotency key {once!r} was already used for a different transaction",
+        why=why,
+        hint=hint,
+        code="name_reused",
     )
 
 

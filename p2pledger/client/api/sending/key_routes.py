@@ -1,18 +1,20 @@
 """Refuses an idempotency key that its account has used on the other route: directly, or for an approval request.
 
-The ledger enforces a key within each route, but cannot compare them: a request keeps only a hash of its key.
+From rules version 10 on a request holds its key, and the ledger refuses the second route. Before, only the client can
+compare the routes, and it misses a transaction that is still on its way.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.idempotency import find_outcomes
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList
 
@@ -35,21 +37,26 @@ async def find_requests(client: Client, party: bytes, keys: Iterable[str]) -> li
     return [(key, line) for line in live if (key := wanted.get(line.salt[: 2 * _PREFIX_BYTES]))]
 
 
-async def require_not_requested(client: Client, calls: Iterable[tuple[bytes, str]]) -> None:
-    """Raise InvalidInput ``other_route`` if the payer of a direct call has an approval request with its key."""
+async def find_conflicts(client: Client, calls: Sequence[tuple[bytes, str]]) -> list[InvalidInput | None]:
+    """Return, for the payer and key of each direct call, the error ``other_route`` if a request has that key."""
     keys: defaultdict[bytes, list[str]] = defaultdict(list)
     for payer, key in calls:
         keys[payer].append(key)
+    errors = {}
     for payer in keys:
         try:
-            found = await find_requests(client, payer, keys[payer])
+            for key, line in await find_requests(client, payer, keys[payer]):
+                use = f"the approval request {line.id.hex()}, which is {line.status}"
+                errors[line.by, key] = _other_route_error(key, use)
         except RequestFailed as error:
             if error.code not in ("not_entitled", "unknown_account"):
                 raise
-            continue
-        for key, line in found:
-            if line.by == payer:
-                raise _other_route_error(key, f"the approval request {line.id.hex()}, which is {line.status}")
+    return [*map(errors.get, calls)]
+
+
+def may_have_unheld_keys(client: Client) -> bool:
+    """Return whether the network began under rules whose requests hold no keys."""
+    return not Gate.HELD_KEYS.applies(client.genesis.rules)
 
 
 async def require_not_sent(client: Client, account: bytes, key: str) -> None:

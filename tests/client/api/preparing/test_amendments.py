@@ -57,7 +57,7 @@ KINDS = [*all_operations().values(), *changes.CHANGES.values()]
 RULES = CASE_OF[SetHolderRules].first
 REPLACES_NO_TERMS = {
     "it creates a record, and is refused if that exists": """
-        propose post_draft instruct place_offer pay_across order open_escrow agree_contract open_repo
+        propose post_draft stamp_draft instruct place_offer pay_across order open_escrow agree_contract open_repo
         announce_reorganisation post_indication request_quotes send_quote open_offering open_campaign call_vote
         deploy_program earmark refuse_trade request_approval add_approval_step freeze_notes stop_market register_account
         grant_options add_record open_register start_recovery order_recovery
