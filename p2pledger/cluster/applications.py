@@ -15,8 +15,8 @@ from p2pledger.client.api.client import Client
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.cluster.voting import open_voters
 from p2pledger.engine.directory.applications import (
-    APPLICATION_FOLDER,
     allow_installed,
+    find_installed,
     install_application,
     require_application,
 )
@@ -68,11 +68,11 @@ def refuse_other_code(directory: Path, genesis: Genesis, code: ApplicationCode, 
         what = "the cluster has no application" if entry is None else f"the cluster's callers are {entry.callers}"
         raise BadConfiguration(what, where=str(directory), hint=hint, code="conflicting_options")
     digest = code.replaces or code.digest
-    if digest != entry.digest and not any(directory.glob(f"nodes/*/{APPLICATION_FOLDER}/{digest.hex()}.py")):
+    if digest != entry.digest and not any(find_installed(each, digest) for each in directory.glob("nodes/*")):
         raise BadConfiguration(
             "the cluster was founded with other code",
             where=str(directory),
-            why="any edit of the file makes a new version",
+            why="any edit of its code makes a new version",
             hint=f"{hint}. To keep the state, start it without the option, and run 'p2pledger application upgrade'",
             code="conflicting_options",
         )

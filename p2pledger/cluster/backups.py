@@ -69,7 +69,7 @@ _KEPT: Final = re.compile(
     r"card\.toml|genesis\.bin|network\.json|audit-exceptions\.db|messages/(settings\.toml|\w+\.db)"
     r"|nodes/[^./][^/]*/(genesis\.bin|(config|contacts|rules)\.json|network\.toml|chain\.db"
     rf"|{FILE_PATTERN}|snapshots/\d+\.snapshot|drafts/\w+/\w+\.draft"
-    r"|application/[0-9a-f]{64}\.(py|replacement))"
+    r"|application/[0-9a-f]{64}\.(py|package|replacement))"
 )
 """A pattern of the only paths that are written to a backup, or accepted from one."""
 

@@ -20,7 +20,7 @@ from tests.cli.conftest import p2pledger_process as p2pledger_process
 from tests.cluster.institutions.conftest import market as market
 from tests.cluster.institutions.market import KEEPER
 from tests.market.features.applications import probe
-from tests.market.features.applications.files import CACHED, needs_foundable_python, write
+from tests.market.features.applications.files import CACHED, write
 from tests.market.features.applications.probe import Probe
 from tests.polling import wait_until
 from tests.services.web.conftest import keypair
@@ -106,7 +106,6 @@ def test_old_blocks_replay_after_the_next_edit_of_a_replacement(tmp_path):
 
 
 @pytest.mark.slow
-@needs_foundable_python
 def test_a_backup_of_an_applications_network_passes_its_drill(market, p2pledger_process):
     application = f"{probe.__file__}:Probe"
     market.init("A", *KEEPER)

@@ -65,6 +65,7 @@ def draft(
     from p2pledger.client.access.development import resolve_profile_and_engine
     from p2pledger.client.access.founding import FoundingFile
     from p2pledger.cluster.applications import try_setup
+    from p2pledger.engine.directory.application_libraries import require_stated_imports
     from p2pledger.engine.directory.applications import genesis_entry, read_application
     from p2pledger.primitives.chain.genesis import founding_defaults
     from p2pledger.primitives.chain.versions import NEWEST_RULES
@@ -81,6 +82,8 @@ def draft(
     code = read_application(application) if application else None
     if callers and code is None:
         raise InvalidInput("--callers needs --application", code="usage")
+    if code is not None:
+        require_stated_imports(code)
     entry = genesis_entry(code, callers) if code else None
     founding = FoundingFile.make(head, founding_defaults(profile, engine, NEWEST_RULES, entry) | chosen, members, entry)
     if code is not None:

@@ -24,7 +24,6 @@ from p2pledger.client.access.access_settings import ACCESS_PARAMETERS
 from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_small_file, read_toml, toml_lines
 from p2pledger.client.access.development import STAKED_ENGINES, resolve_profile_and_engine
 from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals
-from p2pledger.primitives.applications.native_stack import require_foundable
 from p2pledger.primitives.chain.genesis import (
     Genesis,
     GenesisApplication,
@@ -136,8 +135,6 @@ class FoundingFile:
         return founding
 
     def _check(self) -> None:
-        if self.application:
-            require_foundable(self.application.python)
         for name, times in Counter(card.name for card in self.members).items():
             if times > 1:
                 raise BadConfiguration(f"{times} founders have the same name {name}")

@@ -1,6 +1,7 @@
-"""Reads an application from the user's file, and keeps its versions in a node's directory.
+"""Reads an application from the user's files, and keeps its versions in a node's directory.
 
 application/HASH.py             a version, under the SHA-256 of its file
+application/HASH.package        a version of several modules (``primitives/applications/packages.py``)
 application/HASH.replacement    "OTHER_HASH:CLASS", the version that runs in place of this one
 """
 
@@ -14,29 +15,25 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from p2pledger.engine.directory.application_libraries import require_libraries
+from p2pledger.engine.directory.application_sources import collect_source, read_source
 from p2pledger.engine.storage.files import write_durably
-from p2pledger.primitives.applications.code import (
-    MAX_SOURCE_BYTES,
-    ApplicationCode,
-    allow_code,
-    allow_finder,
-    digest_of_source,
-    load_code,
-)
+from p2pledger.primitives.applications.code import ApplicationCode, allow_code, allow_finder, load_code
 from p2pledger.primitives.applications.interface import Application
+from p2pledger.primitives.applications.packages import digest_of_source, is_package
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION, Genesis, GenesisApplication
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 
 APPLICATION_FOLDER: Final = "application"
 
 ApplicationSource: TypeAlias = str | os.PathLike[str] | type[Application] | ApplicationCode
-"""An application as users name it: ``"FILE:CLASS"``, or the class."""
+"""An application as users name it: ``"FILE:CLASS"``, ``"FOLDER:CLASS"``, or the class."""
 Applications: TypeAlias = ApplicationSource | Sequence[ApplicationSource] | None
 """None, one or several versions of an application."""
 
 
 def read_application(given: object) -> ApplicationCode:
-    """Load an application from its file, as every node will. Raises InvalidInput ``bad_application``."""
+    """Load an application from its files, as every node will. Raises InvalidInput ``bad_application``."""
     if isinstance(given, ApplicationCode):
         return given
     if isinstance(given, type) and issubclass(given, Application):
@@ -68,25 +65,13 @@ def _file_of(kind: type) -> Path:
 
 
 def _read_file(path: Path, name: str) -> ApplicationCode:
-    return load_code(_read_source(path), name, str(path.absolute()))
-
-
-def _read_source(path: Path) -> bytes:
-    try:
-        with path.open("rb") as file:
-            source = file.read(MAX_SOURCE_BYTES + 1)
-    except (OSError, ValueError) as error:
-        why = getattr(error, "strerror", "") or str(error)
-        raise InvalidInput("the application cannot be read", where=str(path), why=why, code="bad_application") from None
-    if len(source) > MAX_SOURCE_BYTES:
-        raise InvalidInput(
-            f"the file has more than {MAX_SOURCE_BYTES:,} bytes", where=str(path), code="bad_application"
-        )
-    return source
+    source, entry = collect_source(path)
+    return load_code(source, name, str(entry))
 
 
 def genesis_entry(code: ApplicationCode, callers: str = "") -> GenesisApplication:
     """Return the entry by which a genesis names this code. ``callers`` is members, the default, or anyone."""
+    require_libraries(code)
     return GenesisApplication(code.name, code.digest, callers or "members")
 
 
@@ -146,7 +131,7 @@ def _marker_of(directory: Path, code: ApplicationCode) -> Path:
 def is_new_replacement(directory: Path, code: ApplicationCode) -> bool:
     """Return whether this is a replacement that a node lacks. Raises InvalidInput if the node has another one."""
     if code.replaces and (marker := _marker_of(directory, code)).exists():
-        _require_same_replacement(_read_source(marker).decode(errors="replace"), code)
+        _require_same_replacement(read_source(marker).decode(errors="replace"), code)
         return False
     return bool(code.replaces)
 
@@ -157,7 +142,7 @@ def install_application(directory: Path, code: ApplicationCode) -> None:
     is_new = is_new_replacement(directory, code)
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
-        write_durably(folder / f"{code.digest.hex()}.py", code.source)
+        write_durably(folder / (code.digest.hex() + (".package" if is_package(code.source) else ".py")), code.source)
         if is_new:
             write_durably(_marker_of(directory, code), _label_of(code).encode())
     except OSError as error:
@@ -184,20 +169,26 @@ def allow_installed(directory: Path, genesis: Genesis) -> None:
     if genesis.application is None:
         return
     _require_same_python(genesis.application)
-    folder = directory.absolute() / APPLICATION_FOLDER
-    allow_finder(genesis.network_id, str(folder), partial(_load_installed, folder))
+    directory = directory.absolute()
+    folder = directory / APPLICATION_FOLDER
+    allow_finder(genesis.network_id, str(folder), partial(_load_installed, directory))
     for path in sorted(folder.glob("*.replacement")):
-        digest, _, name = _read_source(path).decode(errors="replace").partition(":")
-        code = _load_installed(folder, bytes.fromhex(digest), name) if re.fullmatch("[0-9a-f]{64}", digest) else None
+        digest, _, name = read_source(path).decode(errors="replace").partition(":")
+        code = _load_installed(directory, bytes.fromhex(digest), name) if re.fullmatch("[0-9a-f]{64}", digest) else None
         if code is None or code.replaces.hex() != path.stem:
             raise InvalidInput("the file names no installed replacement", where=str(path), code="bad_application")
         allow_code(genesis.network_id, code)
 
 
-def _load_installed(folder: Path, digest: bytes, name: str) -> ApplicationCode | None:
-    path = folder / f"{digest.hex()}.py"
-    if not path.exists():
+def find_installed(directory: Path, digest: bytes) -> Path | None:
+    """Return the file of a version in a node's directory, or None."""
+    paths = [directory / APPLICATION_FOLDER / f"{digest.hex()}{suffix}" for suffix in (".py", ".package")]
+    return next((path for path in paths if path.exists()), None)
+
+
+def _load_installed(directory: Path, digest: bytes, name: str) -> ApplicationCode | None:
+    if (path := find_installed(directory, digest)) is None:
         return None
-    if digest_of_source(source := _read_source(path)) != digest:
+    if digest_of_source(source := read_source(path)) != digest:
         raise InvalidInput("the installed file has been changed", where=str(path), code="bad_application")
     return load_code(source, name, str(path))

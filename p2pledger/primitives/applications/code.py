@@ -1,36 +1,35 @@
-"""Loads an application's file, and keeps the versions that this process may run.
+"""Loads an application's source, and keeps the versions that this process may run.
 
-The state names the version in force by its file's SHA-256 and its class. Execution looks that up here, so every tool
+The state names the version in force by its source's SHA-256 and its class. Execution looks that up here, so every tool
 that executes blocks runs the same code, and none needs an argument for it. A version gets here only from the user, or
 from the folder of the user's own node (``engine/directory/applications.py``). It never comes from the network.
 """
 
 from __future__ import annotations
 
-import decimal
 import re
-import sys
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from hashlib import sha256
-from traceback import walk_tb
 from types import ModuleType
 from typing import Final
 
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Application, Method, methods_of
-from p2pledger.primitives.applications.isolation import execute_file
+from p2pledger.primitives.applications.modules import Modules
+from p2pledger.primitives.applications.packages import digest_of_source
 from p2pledger.primitives.errors import InvalidInput, NodeStopped
 
-MAX_SOURCE_BYTES: Final = 4 * 2**20
-MODULE_PREFIX: Final = "p2pledger_application_"
-"""The beginning of a loaded file's ``__name__``, so its ``if __name__ == "__main__"`` does not run."""
+_REQUIREMENT: Final = re.compile(r"[A-Za-z0-9._-]+==[A-Za-z0-9.!+_-]+")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ApplicationCode:
-    """One loaded version of an application. ``replaces`` is the hash of the version that it stands in for, if any."""
+    """One loaded version of an application. ``source`` is a file or a package (``packages.py``).
+
+    ``replaces`` is the hash of the version that it stands in for, if any. ``requirements`` are the libraries that its
+    modules state, as NAME==VERSION.
+    """
 
     name: str
     digest: bytes
@@ -38,7 +37,9 @@ class ApplicationCode:
     source: bytes = field(repr=False)
     instance: Application = field(repr=False)
     methods: Mapping[str, Method] = field(repr=False)
+    modules: tuple[ModuleType, ...] = field(repr=False)
     replaces: bytes = b""
+    requirements: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
@@ -51,19 +52,15 @@ class _Versions:
 
 
 _networks: Final = defaultdict[bytes, _Versions](_Versions)
-_modules: Final[dict[bytes, tuple[ModuleType, decimal.Context]]] = {}
+_modules: Final[dict[bytes, Modules]] = {}
 _loading: Final = ContextVar("loading", default="")
 
 
-def digest_of_source(source: bytes) -> bytes:
-    """Return the hash of a file. It is the same in a checkout with Windows line endings."""
-    return sha256(source.replace(b"\r\n", b"\n")).digest()
-
-
 def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
-    """Execute a file, and return its class ``name``. Raises InvalidInput ``bad_application``."""
+    """Execute a file or a package, and return its class ``name``. Raises InvalidInput ``bad_application``."""
     digest = digest_of_source(source)
-    module, arithmetic = _modules.get(digest) or _modules.setdefault(digest, _execute_module(source, digest, path))
+    loaded = _modules.get(digest) or _modules.setdefault(digest, _execute_modules(source, digest, path))
+    module, modules = loaded.entry, tuple(loaded.by_name.values())
     kind = vars(module).get(name)
     if not _is_application(kind):
         known = [each for each, value in vars(module).items() if _is_application(value)]
@@ -73,36 +70,48 @@ def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
     if not name.isascii() or len(name) > MAX_NAME_BYTES:
         what = f"the name of a class must have at most {MAX_NAME_BYTES} ASCII characters"
         raise InvalidInput(what, where=path, code="bad_application")
-    if any(each.__module__ != module.__name__ for each in kind.__mro__ if _is_application(each)):
-        why = "the hash of this file would not cover their code"
-        what = f"{name} and its base classes must be defined in one file"
+    if not {each.__module__ for each in kind.__mro__ if _is_application(each)} <= {each.__name__ for each in modules}:
+        why = "its hash would not cover their code"
+        what = f"{name} and its base classes must be defined in the application's own modules"
         raise InvalidInput(what, where=path, why=why, code="bad_application")
     if type(kind.replaces) is not str or not re.fullmatch("([0-9a-f]{64})?", kind.replaces):
         raise InvalidInput(f"{name}.replaces must be 64 hexadecimal digits", where=path, code="bad_application")
-    methods = methods_of(kind, arithmetic)
-    return ApplicationCode(name, digest, path, source, kind(), methods, bytes.fromhex(kind.replaces))
+    methods, replaces = methods_of(kind, loaded.arithmetic), bytes.fromhex(kind.replaces)
+    return ApplicationCode(name, digest, path, source, kind(), methods, modules, replaces, _requirements(modules, path))
+
+
+def _requirements(modules: tuple[ModuleType, ...], path: str) -> tuple[str, ...]:
+    requirements = set()
+    for module in modules:
+        stated = vars(module).get("__requires__", ())
+        is_list = isinstance(stated, list | tuple)
+        if not is_list or not all(type(each) is str and _REQUIREMENT.fullmatch(each) for each in stated):
+            what = '__requires__ must list exact versions, such as ["pydantic==2.9.2"]'
+            raise InvalidInput(what, where=path, code="bad_application")
+        requirements.update(stated)
+    return tuple(sorted(requirements))
 
 
 def _is_application(value: object) -> bool:
     return isinstance(value, type) and issubclass(value, Application) and value is not Application
 
 
-def _execute_module(source: bytes, digest: bytes, path: str) -> tuple[ModuleType, decimal.Context]:
+def _execute_modules(source: bytes, digest: bytes, path: str) -> Modules:
     if outer := _loading.get():
         why, hint = "every node executes the file", 'Put that code under: if __name__ == "__main__":'
         raise InvalidInput("the file loads an application itself", where=outer, why=why, hint=hint, code="usage")
-    module = ModuleType(MODULE_PREFIX + digest.hex()[:16])
-    sys.modules[module.__name__] = module  # Dataclasses and annotations look their module up.
-    token = _loading.set(path)
+    modules, token = None, _loading.set(path)
     try:
-        return module, execute_file(source, path, module)
+        modules = Modules(source, digest, path)
+        modules.execute()
+        return modules
     except (Exception, SystemExit) as error:
-        lines = [line for frame, line in walk_tb(error.__traceback__) if frame.f_globals is vars(module)]
+        hint = "An application imports the modules beside it, and installed libraries" * isinstance(error, ImportError)
         raise InvalidInput(
             "the application cannot be loaded",
-            where=f"{path}, line {lines[-1]}" if lines else path,
+            where=(modules and modules.place_of(error)) or path,
             why=f"{type(error).__name__}: {error}",
-            hint="An application is one file, and imports only installed packages" * isinstance(error, ImportError),
+            hint=hint,
             code="bad_application",
         ) from None
     finally:
@@ -160,6 +169,6 @@ def find_code(network_id: bytes, digest: bytes, name: str) -> ApplicationCode:
     raise NodeStopped(
         f"the network runs the application {name} with the hash {digest.hex()}, which is not here",
         why=problem or (others and f"only other code is: {others}"),
-        hint="Give exactly that file, as --application FILE:CLASS. For your own directory, verify has --installed",
+        hint="Give exactly that code, as --application FILE:CLASS. For your own directory, verify has --installed",
         code="application_missing",
     )

@@ -24,7 +24,7 @@ import contextvars
 import decimal
 import functools
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from types import FrameType, ModuleType
 from typing import Any, Final, ParamSpec, TypeVar
 
@@ -46,6 +46,10 @@ It belongs to one thread. The trace function stays free for debuggers and covera
 """
 _DEPTH_GUARD: Final = "__p2pledger_depth__"
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
+_VERSION_MARK: Final = "__p2pledger_version__"
+"""A global variable that is equal in all modules of one version."""
+OwnImporter = Callable[[str, Sequence[str], int], ModuleType | None]
+"""Returns one of the application's own modules by name, members and level; None for any other module."""
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
@@ -136,8 +140,8 @@ def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context) -> _T:
             raise MemoryError
 
 
-def execute_file(source: bytes, path: str, module: ModuleType) -> decimal.Context:
-    """Execute an application's file in a module, and return the decimal context that it leaves."""
+def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnImporter) -> None:
+    """Execute one of an application's files in a module."""
     tree = ast.parse(source, path)
     for node in list(ast.walk(tree)):
         if isinstance(node, ast.Try | ast.TryStar | ast.With):
@@ -150,11 +154,9 @@ def execute_file(source: bytes, path: str, module: ModuleType) -> decimal.Contex
             node.body = ast.BoolOp(ast.Or(), [_call_of(_DEPTH_GUARD), node.body])
     code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True, optimize=0)
     guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error}
-    vars(module)["__builtins__"] = vars(builtins) | {"__import__": _import} | guards
-    traps: list[Any] = [decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow]
-    with decimal.localcontext(decimal.Context(28, decimal.ROUND_HALF_EVEN, -999_999, 999_999, 1, 0, [], traps)):
-        exec(code, vars(module))
-        return decimal.getcontext().copy()
+    vars(module)["__builtins__"] = vars(builtins) | {"__import__": functools.partial(_import, import_own)} | guards
+    vars(module)[_VERSION_MARK] = module.__name__.partition(".")[0]
+    exec(code, vars(module))
 
 
 def _call_of(name: str) -> ast.Call:
@@ -163,9 +165,10 @@ def _call_of(name: str) -> ast.Call:
 
 def _check_call_depth() -> None:
     caller, depth = sys._getframe(1), 0
+    version = caller.f_globals[_VERSION_MARK]
     frame: FrameType | None = caller
     while frame is not None and frame.f_code is not _descend.__code__:
-        depth += frame.f_globals is caller.f_globals and frame.f_code.co_name not in _INLINED
+        depth += frame.f_globals.get(_VERSION_MARK) == version and frame.f_code.co_name not in _INLINED
         frame = frame.f_back
     if depth > MAX_CALL_DEPTH and _run.get(None) is not None:
         raise RecursionError(f"the calls are nested more than {MAX_CALL_DEPTH} deep")
@@ -176,9 +179,13 @@ def _record_memory_error() -> None:
         run.lacks_memory = True
 
 
-def _import(*arguments: Any, **options: Any) -> ModuleType:
+def _import(
+    import_own: OwnImporter, name: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0
+) -> ModuleType:
+    if own := import_own(name, fromlist or (), level):
+        return own
     with decimal.localcontext():  # A package may set the context, but only in the process that first imports it.
-        module = builtins.__import__(*arguments, **options)
+        module = builtins.__import__(name, globals, locals, fromlist, level)
     return _FUNCTOOLS if module is functools else module
 
 

@@ -20,9 +20,10 @@ from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.market.conditions.applications import require_application
 from p2pledger.market.features.applications.context import Meter, create_context, encode_within, unaccepted_payments
 from p2pledger.market.rule import BlockContext, Refused
-from p2pledger.primitives.applications.code import MODULE_PREFIX, ApplicationCode, find_code
+from p2pledger.primitives.applications.code import ApplicationCode, find_code
 from p2pledger.primitives.applications.interface import Method, Reject, run_method
 from p2pledger.primitives.applications.isolation import StackUnavailable
+from p2pledger.primitives.applications.modules import MODULE_PREFIX
 from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.names import asset_text

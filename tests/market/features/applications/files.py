@@ -1,13 +1,5 @@
 """Writes the files of small applications."""
 
-import sys
-
-import pytest
-
-needs_foundable_python = pytest.mark.skipif(
-    (3, 12) <= sys.version_info < (3, 14), reason="the limit on recursion in C differs, so founding is refused"
-)
-
 HEAD = """
 import contextlib, decimal, functools, json, re
 from p2pledger.application import Account, Application, Context, Reject, query, scheduled, transaction
@@ -33,3 +25,45 @@ class App(Application):
     def quote(self, ctx: Context, number: int) -> int:
         return price(number)
 """
+
+FERRY = """
+from typing import TYPE_CHECKING
+
+import ferry.fares.peak
+from p2pledger.application import Application, Context, query, transaction
+from rounding import checked
+
+from . import rates
+
+if TYPE_CHECKING:
+    from ferry import website
+
+class Ferry(Application):
+    @transaction
+    def board(self, ctx: Context, cars: int) -> int:
+        from .late import SURCHARGE
+
+        ctx.store["cars"] = ctx.store.get("cars", 0) + cars
+        return checked(cars) * rates.PER_CAR + SURCHARGE + ferry.fares.peak.EXTRA
+
+    @query
+    def cars(self, ctx: Context) -> int:
+        return ctx.store.get("cars", 0)
+"""
+
+
+def write_package(folder, per_car):
+    """Write a package with every kind of import. A call of ``board`` returns ``cars * per_car + 1``."""
+    files = {
+        "ferry/__init__.py": "from ferry.desk import Ferry\n",
+        "ferry/desk.py": FERRY,
+        "ferry/rates.py": f"PER_CAR = {per_car}\n",
+        "ferry/late.py": "SURCHARGE = 1\n",
+        "ferry/fares/peak.py": "EXTRA = 0\n",
+        "ferry/website.py": "import some_framework\n",
+        "rounding.py": "def checked(number):\n    if number < 0:\n        raise ValueError\n    return number\n",
+    }
+    for path, source in files.items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_text(source)
+    return f"{folder}/ferry:Ferry"

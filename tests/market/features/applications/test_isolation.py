@@ -14,17 +14,15 @@ import pytest
 
 import p2pledger
 from p2pledger.application import Account, Nondeterministic
-from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.directory.applications import install_applications, read_application
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.applications.context import Meter
 from p2pledger.market.features.applications.running import run
-from p2pledger.primitives.chain.genesis import GenesisApplication
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.validation import Sandbox
 from tests.cli.conftest import p2pledger_process as p2pledger_process
 from tests.cluster.institutions.conftest import market as market
-from tests.market.features.applications.files import CACHED, needs_foundable_python, write
+from tests.market.features.applications.files import CACHED, write
 from tests.market.features.applications.probe import CASH, Probe
 
 
@@ -168,7 +166,7 @@ class App(Application):
 """
 
 
-@pytest.mark.parametrize("how", ["read", pytest.param("parse", marks=needs_foundable_python)])
+@pytest.mark.parametrize("how", ["read", "parse"])
 def test_the_end_of_the_stack_is_at_the_same_place_in_every_run(tmp_path, how):
     sandbox = Sandbox(["alice"], {CASH: 1}, application=write(tmp_path / "a.py", NESTED))
     assert len(receipts_at_depths(sandbox, sandbox.build([sandbox.sign_call("deepest", by="alice", how=how)]))) == 1
@@ -237,7 +235,6 @@ def at_native_depth(frames, function):
     return next(map(at_native_depth, [frames - 1], [function])) if frames else function()
 
 
-@needs_foundable_python
 def test_recursion_in_c_has_one_result_at_any_depth_and_in_any_thread(probing):
     block = probing.build([probing.sign_call("brackets", by="alice")])
 
@@ -246,13 +243,6 @@ def test_recursion_in_c_has_one_result_at_any_depth_and_in_any_thread(probing):
 
     with ThreadPoolExecutor(3) as pool:
         assert len({execute(0), *pool.map(execute, [0, 5, 50])}) == 1
-
-
-@pytest.mark.parametrize("python", ["3.12", "3.13"])
-def test_a_python_with_a_fixed_limit_on_recursion_in_c_cannot_found_a_network(python):
-    entry = GenesisApplication("App", bytes(32), python=python)
-    with pytest.raises(p2pledger.BadConfiguration, match=f"cannot be founded in Python {python}"):
-        FoundingFile.make({"name": "test", "time_ms": 1}, {}, [], entry)
 
 
 def test_the_cache_of_a_builtin_does_not_move_the_limit_on_recursion(probing):

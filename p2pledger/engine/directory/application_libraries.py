@@ -1,0 +1,92 @@
+"""Compares the libraries that an application imports and states with those that are installed."""
+
+from __future__ import annotations
+
+import json
+import re
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+from p2pledger.engine.directory.application_sources import PROVIDED_MODULES
+from p2pledger.primitives.applications.code import ApplicationCode
+from p2pledger.primitives.applications.packages import Package, imported_names, is_package, module_name_of
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+
+if TYPE_CHECKING:
+    from importlib.metadata import Distribution
+
+_DYNAMIC_IMPORTERS: Final = frozenset({"importlib", "pkgutil", "runpy", "zipimport"})
+LIBRARY_HINT: Final = "Install the libraries that the application's __requires__ states"
+
+
+def find_library_fault(code: ApplicationCode) -> str:
+    """Return a sentence on the first stated library that is not installed in a stated version, or an empty text."""
+    for name, versions in _stated_versions(code).items():
+        if (installed := _installed_version(name)) not in versions:
+            here = f"{installed} is installed" if installed else "it is not installed"
+            return f"the application {code.name} needs {name} {' or '.join(versions)}, and {here}"
+    return ""
+
+
+def require_libraries(code: ApplicationCode) -> None:
+    """Raise BadConfiguration ``application_libraries`` unless this process has the libraries that a version states."""
+    if fault := find_library_fault(code):
+        raise BadConfiguration(fault, hint=LIBRARY_HINT, code="application_libraries")
+
+
+def require_stated_imports(code: ApplicationCode) -> None:
+    """Raise InvalidInput ``bad_application`` if a version imports code that neither its hash nor a version fixes."""
+    files = Package.decode(code.source).files if is_package(code.source) else {"": code.source}
+    imported = {name.partition(".")[0] for path, source in files.items() for name in imported_names(source, path)}
+    imported -= {module_name_of(path).partition(".")[0] for path in files}
+    if dynamic := sorted(imported & _DYNAMIC_IMPORTERS):
+        raise _unfixed_import(code, dynamic[0], "it loads code that the hash does not cover", "Use import statements")
+    if not (outside := sorted(imported - PROVIDED_MODULES)):
+        return
+    from importlib import metadata  # Importing it takes long, and most applications use no library.
+
+    providers, stated, unstated = metadata.packages_distributions(), _stated_versions(code), {}
+    for module in outside:
+        libraries = [metadata.distribution(name) for name in providers.get(module, ())]
+        if not libraries or any(map(_is_editable, libraries)):
+            why = "it is neither beside the application nor a released library, so an edit would go unnoticed"
+            raise _unfixed_import(code, module, why, "Move it into the application's package, or beside it")
+        if not any(_normalise(each.name) in stated for each in libraries):
+            unstated[module] = [f"{each.name}=={each.version}" for each in libraries]
+    if unstated:
+        pins = sorted({*code.requirements, *(pin for pins in unstated.values() for pin in pins)})
+        hint = f"Add to the file: __requires__ = {json.dumps(pins)}"
+        raise _unfixed_import(code, ", ".join(unstated), "every node needs the same version, and none is stated", hint)
+
+
+def _unfixed_import(code: ApplicationCode, module: str, why: str, hint: str) -> InvalidInput:
+    what = f"the application imports {module}"
+    return InvalidInput(what, where=code.path, why=why, hint=hint, code="bad_application")
+
+
+def _is_editable(library: Distribution) -> bool:
+    """Return whether a library runs from its source folder (PEP 610)."""
+    return bool(json.loads(library.read_text("direct_url.json") or "{}").get("dir_info", {}).get("editable"))
+
+
+def _stated_versions(code: ApplicationCode) -> dict[str, list[str]]:
+    versions: dict[str, list[str]] = {}
+    for name, _, version in (each.partition("==") for each in code.requirements):
+        versions.setdefault(_normalise(name), []).append(version)
+    return versions
+
+
+def _normalise(name: str) -> str:
+    """Return a library's name as PEP 503 compares it."""
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
+@cache
+def _installed_version(name: str) -> str:
+    """Return a library's version, or an empty text. The first answer stays, as does an imported library."""
+    from importlib import metadata
+
+    try:
+        return metadata.version(name)
+    except metadata.PackageNotFoundError:
+        return ""

@@ -1,0 +1,90 @@
+"""An application of several modules, and its libraries."""
+
+import sys
+from importlib import metadata
+
+import pytest
+
+from p2pledger import BadConfiguration, InvalidInput, Refused
+from p2pledger.engine.directory.application_libraries import require_stated_imports
+from p2pledger.engine.directory.applications import find_installed, install_application, read_application
+from p2pledger.primitives.applications.packages import Package
+from p2pledger.validation import Sandbox
+from tests.market.features.applications.files import write, write_package
+
+LONE = """
+class App(Application):
+    @transaction
+    def run(self, ctx: Context) -> None:
+        pass
+"""
+
+
+def test_the_hash_covers_the_imported_modules_and_no_others(tmp_path):
+    code = read_application(write_package(tmp_path / "one", 2))
+    assert sorted(Package.decode(code.source).files) == [
+        "ferry/__init__.py", "ferry/desk.py", "ferry/fares/peak.py", "ferry/late.py", "ferry/rates.py", "rounding.py"
+    ]  # fmt: skip
+    elsewhere = write_package(tmp_path / "two", 2)
+    (tmp_path / "two/ferry/website.py").write_text("import another_framework")
+    for path in (tmp_path / "two").rglob("*.py"):
+        path.write_bytes(path.read_bytes().replace(b"\n", b"\r\n"))
+    assert read_application(elsewhere).digest == code.digest
+    assert read_application(write_package(tmp_path / "three", 3)).digest != code.digest
+
+
+def test_versions_coexist_and_ignore_the_modules_of_the_process(tmp_path, monkeypatch):
+    write_package(tmp_path / "deployed", 9)
+    monkeypatch.syspath_prepend(tmp_path / "deployed")
+    first = Sandbox(["alice"], application=write_package(tmp_path / "one", 2), check_determinism=True)
+    second = first.copy()
+    second.upgrade_application(write_package(tmp_path / "two", 3))
+    assert [each.call("board", by="alice", cars=10).value for each in (first, second, first)] == [21, 31, 21]
+    assert not {"ferry", "rounding"} & sys.modules.keys()
+
+
+def test_a_file_in_a_package_and_an_installed_copy_are_applications_too(tmp_path):
+    write_package(tmp_path, 2)
+    code = read_application(f"{tmp_path}/ferry/desk.py:Ferry")
+    install_application(tmp_path, code)
+    copy = f"{find_installed(tmp_path, code.digest)}:Ferry"
+    assert read_application(copy).digest == code.digest
+    assert Sandbox(["alice"], application=copy).call("board", by="alice", cars=1).value == 3
+
+
+def test_an_error_names_its_module(tmp_path):
+    sandbox = Sandbox(["alice"], application=write_package(tmp_path / "one", 5))
+    with pytest.raises(Refused) as raised:
+        sandbox.call("board", by="alice", cars=-1)
+    assert "one/rounding.py:3" in raised.value.why
+    with pytest.raises(InvalidInput, match=r"two/ferry/rates\.py, line 1.*ZeroDivisionError"):
+        read_application(write_package(tmp_path / "two", "1 // 0"))
+
+
+def test_a_truncated_package_is_refused(tmp_path):
+    (tmp_path / "cut.package").write_bytes(read_application(write_package(tmp_path, 2)).source[:-5])
+    with pytest.raises(InvalidInput, match="not a complete package"):
+        read_application(f"{tmp_path}/cut.package:Ferry")
+
+
+def test_a_library_must_be_stated_and_installed_in_that_version(tmp_path):
+    pin = f"attrs=={metadata.version('attrs')}"
+    with pytest.raises(InvalidInput) as raised:
+        require_stated_imports(read_application(write(tmp_path / "a.py", f"import attr{LONE}")))
+    assert raised.value.hint.endswith(f'__requires__ = ["{pin}"]')
+    stated = read_application(write(tmp_path / "b.py", f"import attr\n__requires__ = ['attrs==0.1', '{pin}']{LONE}"))
+    require_stated_imports(stated)
+    Sandbox(["alice"], application=stated).call("run", by="alice")
+    with pytest.raises(BadConfiguration, match=r"needs attrs 0\.1, and .* is installed"):
+        Sandbox(["alice"], application=write(tmp_path / "c.py", f"__requires__ = ['attrs==0.1']{LONE}"))
+    with pytest.raises(InvalidInput, match="exact versions"):
+        read_application(write(tmp_path / "d.py", f"__requires__ = ['attrs>=1']{LONE}"))
+
+
+@pytest.mark.parametrize(("module", "why"), [("loose_tariff", "would go unnoticed"), ("importlib", "does not cover")])
+def test_code_outside_the_hash_is_refused(tmp_path, monkeypatch, module, why):
+    (tmp_path / "elsewhere").mkdir()
+    (tmp_path / "elsewhere/loose_tariff.py").touch()
+    monkeypatch.syspath_prepend(tmp_path / "elsewhere")
+    with pytest.raises(InvalidInput, match=why):
+        require_stated_imports(read_application(write(tmp_path / "a.py", f"import {module}{LONE}")))
