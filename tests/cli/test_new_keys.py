@@ -1,6 +1,7 @@
 """A change of keys neither locks an account nor leaves a removed key in force."""
 
-from itertools import islice
+import shutil
+from itertools import islice, product
 
 import pytest
 
@@ -155,7 +156,7 @@ def test_a_key_leaves_a_partys_other_accounts_first(cluster, run):
     assert [[each.key for each in line.keys] for line in lines] == [[spare.public_key]] * 2
 
 
-def test_one_wrong_card_cannot_lock_an_account(cluster, p2pledger, tmp_path):
+def test_wrong_cards_cannot_lock_an_account(cluster, p2pledger, tmp_path):
     office = directory_of(cluster, tmp_path / "office", "broker-5")
     [own], [foreign] = keys_of(cluster, "broker-5"), keys_of(cluster, "broker-6")
     ann, ben, cleo = (Keypair.generate().public_key for _ in range(3))
@@ -167,7 +168,14 @@ def test_one_wrong_card_cannot_lock_an_account(cluster, p2pledger, tmp_path):
         policy = f"{threshold} of {', '.join(str(tmp_path / f'{key.hex()}.toml') for key in keys)}"
         return p2pledger("account", "set-policy", "--account", "broker-5", "--policy", policy, "-d", office, *more)
 
-    for threshold, *keys in (1, foreign), (1, own, foreign), (1, ann), (2, own, ann), (2, ann, ben):
+    for threshold, *keys in (
+        (1, foreign),
+        (1, own, foreign),
+        (1, ann),
+        (2, own, ann),
+        (1, ann, ben),
+        (2, ann, ben, cleo),
+    ):
         for more in (), ("--for-approval",), ("--draft", tmp_path / "change.draft"):
             assert change(threshold, *keys, more=("--json", *more)).values["code"] == "risk_not_accepted"
     assert change(1, ann, more=("--accept-risk", "--simulate")).code == 0
@@ -175,6 +183,7 @@ def test_one_wrong_card_cannot_lock_an_account(cluster, p2pledger, tmp_path):
     [new] = keys_of(cluster, "broker-5")
     refused = change(1, new, own)
     assert (refused.code, "rotated key back in force" in refused.talk) == (2, True)
+    assert p2pledger("account", "recovery", "set", "broker-5", "--guardian", "CCDC", "-d", office).code == 0
     assert change(2, ann, ben, cleo).code == 0
     assert keys_of(cluster, "broker-5") == {ann, ben, cleo}
 
@@ -200,3 +209,42 @@ def test_the_library_refuses_a_wrong_or_rotated_key(cluster, p2pledger, tmp_path
         KeyFile("safe", NEW).save(office / "keys" / "safe.json")
         ledger.do("set_policy", account="broker-7", policy=f"1 of {NEW.checked_public_key}").check()
     assert keys_of(cluster, "broker-7") == {NEW.public_key}
+
+
+def test_a_card_beside_its_key_file_is_known_to_work(cluster, run, p2pledger, tmp_path):
+    home = tmp_path / "nora"
+    assert p2pledger("node", "init", "Nora", "--kind", "client", "-d", home).code == 0
+    change = ("account", "set-policy", "--account", "broker-6", "--simulate", "--policy", f"1 of {home}/card.toml")
+    assert run(*change).code == 0
+    shutil.rmtree(home / "keys")
+    assert "would be locked" in run(*change).talk
+
+
+def test_a_key_that_another_directory_has_rotated_out_stays_out(cluster, p2pledger, tmp_path):
+    office, branch = (directory_of(cluster, tmp_path / name, "broker-8") for name in ("office", "branch"))
+    [old] = map(format_public_key, keys_of(cluster, "broker-8"))
+    assert p2pledger("keys", "rotate", "broker-8", "--overlap", 0, "-d", office).code == 0
+    [new] = map(format_public_key, keys_of(cluster, "broker-8"))
+    shutil.copy(office / "keys" / "broker-8.json", branch / "keys")
+    opening = {"opener": "broker-8", "policy": f"1 of {old}"}
+    calls = [
+        ("open", opening),
+        *((name, {**x, "account": "broker-8", "policy": f"1 of {new}, {old}"}) for name, x in CHANGES.items()),
+    ]
+    with sync.connect(branch) as ledger:
+        for call, send in product(calls, (ledger.draft_of, ledger.all_of, ledger.each_of)):
+            with pytest.raises(InvalidInput, match="the party has removed key") as caught:
+                send([call])
+            assert caught.value.code == "risk_not_accepted"
+        with accept_risk():
+            assert ledger.do("open", **opening).ok
+        assert ledger.do("open", opener="broker-8", policy=f"1 of {new}").ok
+
+
+def test_older_rules_still_refuse_an_account_for_a_key_that_this_directory_has_rotated_out(p2pledger, tmp_path):
+    with sync.Cluster(1, seed=7, processes=False, rules=9) as older:
+        office = directory_of(older, tmp_path / "office", "broker-1")
+        [old] = keys_of(older, "broker-1")
+        assert p2pledger("keys", "rotate", "broker-1", "--overlap", 0, "-d", office).code == 0
+        with sync.connect(office) as ledger, pytest.raises(InvalidInput, match="rotated key back in force"):
+            ledger.do("open", opener="broker-1", policy=f"1 of {old.hex()}")

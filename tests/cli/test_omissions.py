@@ -5,6 +5,7 @@ from hashlib import sha256
 import pytest
 
 from p2pledger import Draft, InvalidInput, Keypair, accept_risk, sync
+from p2pledger.primitives.names import genesis_account_id
 from tests.client.api.market_calls import BOND, CASH, transfer_call
 
 SHARE = "CNE100000007@CSDC"
@@ -42,6 +43,7 @@ def hash_lock(ledger, secret, **terms):
         ({"expires_ms": "1d"}, {"preimage": b"the secret of another lock".hex()}),
         ({"expires_ms": "1d"}, {"escrow": "3c" * 32}),
         ({"expires_ms": "1d", "after_height": 10**9}, {}),
+        ({"expires_ms": "1d", "after_ms": "1h"}, {}),
         ({"expires_ms": "1d", "signers": "CSDC", "threshold": 1}, {}),
     ],
 )
@@ -50,6 +52,7 @@ def test_a_claim_that_may_fail_keeps_its_secret(cluster, terms, changes):
     claim = hash_lock(ledger, b"rosebud", **terms) | changes
     assert code_of(ledger.market.fulfil_escrow, **claim) == "risk_not_accepted"
     assert code_of(ledger.each_of, [("fulfil_escrow", claim)]) == "risk_not_accepted"
+    assert code_of(ledger.submit, ledger.sign(ledger.draft("fulfil_escrow", **claim))) == "risk_not_accepted"
 
 
 def test_no_route_publishes_the_secret_of_a_late_claim(cluster, run, tmp_path):
@@ -116,6 +119,8 @@ def test_a_recovery_leaves_no_stolen_key_in_the_partys_other_accounts(cluster, r
     start = f"account recovery start --by CCDC --new-key {new}"
     done = run(f"{start} broker-7")
     assert (done.code, second in done.talk) == (2, True)
+    done = run(f"{start} {second}")
+    assert (done.code, genesis_account_id("broker-7").hex() in done.talk) == (2, True)
     with accept_risk():
         ledger.market.start_recovery(account="broker-7", guardians="CCDC", policy=f"1 of {new}").check()
     assert "would still sign" in " ".join(run("party tasks broker-7").data.split())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from p2pledger.cli.output import say
 
@@ -16,6 +16,9 @@ if TYPE_CHECKING:
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.schema.forms import Operation
+
+
+_CARD_PATH: Final = r"[^\s,]+\.toml(?![^\s,:])"
 
 
 def members_of(remote: RemoteNetwork) -> Mapping[str, bytes]:
@@ -65,7 +68,23 @@ def read_policy_cards(policy: str) -> tuple[str, dict[bytes, str]]:
         names[bytes.fromhex(cards[0].member_key)] = cards[0].name
         return format_public_key(bytes.fromhex(cards[0].member_key))
 
-    return re.sub(r"[^\s,]+\.toml(?![^\s,:])", member_key, policy), names
+    return re.sub(_CARD_PATH, member_key, policy), names
+
+
+def keys_beside_cards(policy: str) -> set[bytes]:
+    """Return the keys of the directories that a written policy's cards are in. A card that was copied has none."""
+    from contextlib import suppress
+
+    from p2pledger.client.access.keyfiles import load_keys
+    from p2pledger.engine.signers.retired import current_path
+    from p2pledger.primitives.errors import P2PLedgerError
+
+    keys: set[bytes] = set()
+    for path in re.findall(_CARD_PATH, policy):
+        with suppress(OSError, P2PLedgerError):  # They may be another user's.
+            files = load_keys(Path(path).parent).items()
+            keys.update(key.public_key for name, key in files if current_path(Path(name)) == Path(name))
+    return keys
 
 
 async def with_key_names(client: Client, operation: Operation, *, names: Mapping[bytes, str]) -> Operation:

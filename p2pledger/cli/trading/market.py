@@ -12,7 +12,7 @@ from __future__ import annotations
 import inspect
 import os
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -24,7 +24,13 @@ from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
-from p2pledger.cli.shared.names import account_named_by, known_names, read_policy_cards, with_key_names
+from p2pledger.cli.shared.names import (
+    account_named_by,
+    keys_beside_cards,
+    known_names,
+    read_policy_cards,
+    with_key_names,
+)
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.cli.trading.operation_parsing import SWITCH, OperationCommand
@@ -150,6 +156,7 @@ def operation_command(operation: str) -> Any:
             amend = partial(with_text, path=fields.pop("write_text", None), document=fields.pop("document", None))
         elif operation == _MARGIN and (sending.draft is not None or sending.for_approval):
             amend = require_text_if_needed
+        held_keys = keys_beside_cards(fields["policy"]) if has_policy else set()
         if has_policy:
             fields["policy"], card_names = read_policy_cards(fields["policy"])
             amend = partial(with_key_names, names=card_names) if publish_names else None
@@ -159,7 +166,15 @@ def operation_command(operation: str) -> Any:
             fields["data"] = os.fsencode(fields.pop("text")).hex()
         try:
             with risk_scope(accept_risk):
-                send_operation(name, fields, sign, **asdict(sending), amend=amend, request_fields=_IN_EVERY_REQUEST)
+                send_operation(
+                    name,
+                    fields,
+                    sign,
+                    **asdict(sending),
+                    amend=amend,
+                    held_keys=held_keys,
+                    request_fields=_IN_EVERY_REQUEST,
+                )
         except InvalidInput as error:
             if operation == _APPEND and error.what.endswith("not valid for field data") and given[_FIELD + "data"]:
                 error.hint = "--data takes hexadecimal digits. Give text with --text"
@@ -299,11 +314,13 @@ def send_operation(
     for_approval: bool = False,
     amend: Callable[[Client, Operation], Awaitable[Operation]] | None = None,
     first_terms: Mapping[str, str] | None = None,
+    held_keys: Collection[bytes] = (),
     request_fields: Mapping[str, object] | None = None,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft.
 
     ``amend`` completes it. ``first_terms`` are the command's own defaults, unless the operation amends a record.
+    ``held_keys`` are those of a new policy's keys whose files are known to exist elsewhere on this machine.
     ``request_fields`` join ``texts`` in the digest by which the ledger recognises a repeat.
     """
     import time
@@ -348,7 +365,7 @@ def send_operation(
             from p2pledger.client.api.preparing.affirming import build_affirmation
 
             return await build_affirmation(client, names, texts), names
-        given, names = await expand_references(client, names, name, texts)
+        given, names = await expand_references(client, names, name, texts, held_keys)
         units, salt = replace(names, whole_units=True), os.urandom(16)
         if (kind := operation_kind(name)).amends:
             operation = await build_amendment(client, kind, given, units, salt, first_terms=first_terms or {})
@@ -390,7 +407,7 @@ def send_operation(
                 payer, keypairs = await _signing(client, remote, operation, names, sign)
                 await require_deliverable(client, [operation], keypairs)
                 if not simulate:
-                    await confirm_claims(client, [operation], payer, keypairs)
+                    await confirm_claims(client, [operation])
             except InvalidInput:
                 if repeat := await find_repeated(
                     client, remote, once, request, sign[0] if sign else texts.get("by", "")

@@ -380,7 +380,7 @@ class LedgerBase:
             accounts = named or await _fetch_required_signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)
             await require_deliverable(self.client, made, keypairs)
-            await confirm_claims(self.client, made, accounts[0], keypairs)
+            await confirm_claims(self.client, made)
             return PreparedCall(made, accounts, keypairs)
 
         with allow_stale_while_preparing():
@@ -495,7 +495,7 @@ class LedgerBase:
         plan, say, salt = lookup_plan(name), ignore_note, os.urandom(16)
         operation = try_parse_operation(name, plain, names, say, salt) if plan.is_self_contained else None
         if operation is None:
-            if plan.name == "set_policy":  # Another process may have made or rotated a key since the last read.
+            if "policy" in plain:  # Another process may have made or rotated a key since the last read.
                 names = replace(names, keys=self._resolver.read_key_files())
             plain, names = await expand_references(self.client, names, name, plain, self._resolver.keypairs)
             operation = try_parse_operation(name, plain, names, say, salt) or parse_with_defaults(
@@ -504,9 +504,15 @@ class LedgerBase:
         if plan.name == "instruct":
             return await SideDefaults().apply(self.client, operation, plain)
         if isinstance(operation, Open):
-            from p2pledger.client.api.checks.new_keys import require_valid_keys
+            from p2pledger.client.api.checks.new_keys import (
+                confirm_no_former_key,
+                fetch_former_keys,
+                require_valid_keys,
+            )
 
             require_valid_keys([operation])
+            former = await fetch_former_keys(self.client, names, [operation.opener])
+            confirm_no_former_key(dict(operation.policy.keys), former[operation.opener])
         return operation
 
     @checks_arguments

@@ -174,7 +174,7 @@ async def _require_no_risk(errand: Errand, transactions: Mapping[int, bytes], *,
                 hint = "Nothing was submitted. Reject the request, or for a further deal add ?accept_risk=true"
                 raise InvalidInput("the request may repeat a deal", why=warning, hint=hint, code="risk_not_accepted")
         try:
-            await confirm_claims(await errand.desk.client(), operations)
+            await confirm_claims(await errand.desk.client(), operations, data)
         except InvalidInput as error:
             error.where = f"transactions[{number}]" if is_list else ""
             if error.code == "risk_not_accepted":

@@ -4,11 +4,14 @@ import json
 from base64 import b64encode
 from hashlib import sha256
 
+import pytest
+
+from p2pledger import Keypair
 from tests.client.api.market_calls import BOND, transfer_call
 
 
-def signed_claim(ledger, secret, expires):
-    sides = {"account": "broker-1", "beneficiary": "broker-2", "asset": BOND, "amount": 1}
+def signed_claim(ledger, secret, expires, **conditions):
+    sides = {"account": "broker-1", "beneficiary": "broker-2", "asset": BOND, "amount": 1, **conditions}
     lock = ledger.market.open_escrow(**sides, preimage_hash=sha256(secret).hexdigest(), expires_ms=expires).check()
     return ledger.sign(ledger.draft("fulfil_escrow", escrow=lock.made, signers="broker-2", preimage=secret.hex()))
 
@@ -38,3 +41,17 @@ def test_a_late_claim_needs_accepted_risk(cluster, web):
 def test_a_timely_claim_is_submitted_and_can_be_repeated(cluster, web):
     claim = signed_claim(cluster.ledger(), b"in good time", "1h")
     assert [post(web, "transactions", claim.signed)["code"] for _ in range(2)] == ["ok", "ok"]
+
+
+@pytest.mark.parametrize(
+    "conditions", [{"after_ms": "1h"}, {"after_height": 10**9}, {"signers": "CSDC", "threshold": 1}]
+)
+def test_a_claim_whose_conditions_are_not_met_is_kept_back(cluster, web, conditions):
+    claim = signed_claim(cluster.ledger(), b"too soon", "1d", **conditions)
+    assert post(web, "transactions", claim.signed)["code"] == "risk_not_accepted"
+
+
+def test_a_claim_with_the_wrong_signature_is_kept_back(cluster, web):
+    claim = signed_claim(cluster.ledger(), b"by a stranger", "1d").transaction.sign([Keypair.generate()])
+    problem = post(web, "transactions", claim)
+    assert (problem["code"], "unauthorised" in problem["detail"]) == ("risk_not_accepted", True)

@@ -56,12 +56,11 @@ async def require_deliverable(client: Client, operations: Sequence[Operation], k
                 )
 
 
-async def confirm_claims(
-    client: Client, operations: Sequence[Operation], payer: bytes = b"", keypairs: Sequence[Keypair] = ()
-) -> None:
+async def confirm_claims(client: Client, operations: Sequence[Operation], signed: bytes = b"") -> None:
     """Raise InvalidInput ``risk_not_accepted`` if a transaction would publish a secret, but may not claim its lock.
 
-    The secret stays in the client. With the transaction's payer and keys, the lock's other conditions are checked too.
+    The secret stays in the client, unless ``signed`` is given. The node then also simulates that transaction, which
+    shows a missing signature or fee. Only a process beside its own node may give it.
     """
     names = [type(each).__name__ for each in operations]
     if not {FULFIL_ESCROW, "PostDraft"}.intersection(names) or "ExecuteDraft" in names:  # Its posting has published it.
@@ -75,17 +74,18 @@ async def confirm_claims(
     fulfilments = [cast("FulfilEscrow", each) for each in expanded if type(each).__name__ == FULFIL_ESCROW]
     claims = [each for each in fulfilments if each.preimage]
     for claim in claims:
-        if cause := await _find_obstacle(client, claim, payer, keypairs, is_alone=len(claims) == len(expanded)):
+        if cause := await _find_obstacle(client, claim, signed, is_alone=len(claims) == len(expanded)):
             confirm_risk(f"the secret would become public, but may not claim its escrow: {cause}", _IF_PUBLIC)
 
 
-async def _find_obstacle(
-    client: Client, claim: FulfilEscrow, payer: bytes, keypairs: Sequence[Keypair], *, is_alone: bool
-) -> str:
+async def _find_obstacle(client: Client, claim: FulfilEscrow, signed: bytes, *, is_alone: bool) -> str:
+    from p2pledger.primitives.responses.escrow import HashLockConditions
+
     try:
         lock = (await client.hash_lock(claim.escrow)).statement
+        found = await client.view(HashLockConditions, "hash_lock_conditions", claim.escrow)
     except RequestFailed as error:
-        if error.code != "unknown_escrow":
+        if error.code not in ("unknown_escrow", "unknown_view"):
             raise
         return error.what
     if sha256(claim.preimage).digest() != lock.preimage_hash:
@@ -100,9 +100,13 @@ async def _find_obstacle(
         return f"its deadline, {time_text(lock.expires_ms)}, has passed or is less than a minute away"
     if not is_alone:
         return "the claim is not sent alone, and any refused operation undoes it"
-    if keypairs:  # The ledger checks the secret last, so a rehearsal without it shows the other conditions.
-        trial = replace(await client.draft([replace(claim, preimage=b"")], payer), valid_until=0)
-        for line in (await client.rehearse([trial.sign(keypairs)], now_ms)).lines:
-            if line.code == Reason.CONDITIONS_UNMET and line.rule != "preimage":
-                return f"its condition '{line.rule}' is not met"
+    conditions = found.statement
+    if len(set(claim.signers) & set(conditions.signers)) < conditions.threshold:
+        return f"the claim must name {conditions.threshold} of the hash lock's signers"
+    if now_ms < conditions.after_ms:
+        return f"it cannot be claimed before {time_text(conditions.after_ms)}"
+    if found.height + 1 < conditions.after_height:
+        return f"it cannot be claimed before height {conditions.after_height}"
+    if signed and (code := (await client.simulate(signed)).code):
+        return f"the ledger would refuse it with {Reason(code).title}"
     return ""

@@ -5,26 +5,35 @@ client can see a typing error, which would lock the account. A key is trusted if
 its check digits, or is already in the account's policy.
 
 Check digits only show that a key was copied correctly, and it may still be the wrong one. A key is known to work if the
-client has its secret, or if the account has it already.
+client has its secret, or if the account has it already. Such keys must meet a new policy, unless guardians could
+replace it.
+
+An old card has a key that was removed, perhaps because it has leaked. The directory knows the keys that it has rotated
+out, and from rules version 10 on the ledger knows those that a party has removed.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from p2pledger.client.api.checks.order_disclosure import fetch_owner
 from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.signers.retired import current_path
 from p2pledger.primitives.chain.transactions import Open, SetPolicy
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.keys import has_valid_sum, parse_public_key
 from p2pledger.primitives.notation.parser import parse_field
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.keys import FormerKeys
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.fields import Account, SigningPolicy
 from p2pledger.primitives.schema.forms import operation_name
 
@@ -39,21 +48,24 @@ _RECOVERIES: Final = ("start_recovery", "order_recovery")
 
 
 async def with_checked_policy(
-    client: Queries, names: Names, operation: str, fields: dict[str, Any], held_keys: Collection[bytes]
+    queries: Queries, names: Names, operation: str, fields: dict[str, Any], held_keys: Collection[bytes]
 ) -> dict[str, Any]:
     """Return an operation's fields with the policy in its plain notation, and with the version of ``set_policy``.
 
-    ``held_keys`` are the keys that the client can sign with, besides its key files. Raises InvalidInput ``bad_key``, or
-    ``risk_not_accepted`` if a key may be wrong or rotated out, or a removed one stays in force.
+    ``held_keys`` are the keys whose secrets are at hand, besides the client's key files. Raises InvalidInput
+    ``bad_key``, or ``risk_not_accepted`` if a key may be wrong or rotated out, or a removed one stays in force.
     """
     if not isinstance(written := fields.get("policy"), str):
         return fields
+    client = cast(Client, queries)
     text = _WRITTEN_KEY.sub(r"\g<key>", written).strip()
     policy: Policy = parse_field(SigningPolicy("policy"), text, names)
-    account, before = b"", None
+    before, is_party = None, False
+    named = fields.get("account") or fields.get("opener")
+    account = parse_field(Account("account"), named, names) if named else b""
     if fields.get("account"):
-        account = parse_field(Account("account"), fields["account"], names)
-        before = Policy.decode((await client.party(account)).policy)
+        party = await client.party(account)
+        before, is_party = Policy.decode(party.policy), bool(party.name)
     unchecked = _find_unchecked_keys(written, {*names.keys.values(), *dict(before.keys if before else ())})
     if unchecked:
         confirm_risk(
@@ -61,18 +73,21 @@ async def with_checked_policy(
             "Give the key as 'p2pledger keys show' prints it for policies, which is Keypair.checked_public_key, "
             "or give its card or the name of its key file",
         )
-    kept = dict(before.keys) if before and operation == operation_name(SetPolicy) else {}
-    new = {key: weight for key, weight in policy.keys if key not in kept}
-    _confirm_no_retired_key(new, names)
+    kept = dict(before.keys) if before else {}
+    new = dict(policy.keys).keys() - kept.keys()
+    confirm_no_former_key(new, (await fetch_former_keys(client, names, [account]))[account])
     if operation in _RECOVERIES:
         await _confirm_recovery(client, account, policy)
-    if before is None or operation != operation_name(SetPolicy):
+    is_own_change = operation == operation_name(SetPolicy)
+    if is_own_change or (operation == "port_account" and is_party):  # Its party can port any other account again.
+        foreign = new - {*names.keys.values()}
+        _confirm_no_founders_key(client.genesis, account, foreign)
+        await _confirm_way_back(client, account, policy, foreign.difference(held_keys))
+    if before is None or not is_own_change:
         return {**fields, "policy": text}
-    unproven = {key: weight for key, weight in new.items() if key not in held_keys and key not in names.keys.values()}
-    _confirm_no_founders_key(cast(Client, client).genesis, account, unproven)
-    _confirm_spare_keys(policy, unproven)
     try:
-        others = await _find_other_accounts(client, account, kept.keys() - dict(policy.keys).keys())
+        removed = kept.keys() - dict(policy.keys).keys()
+        others = [each for each in await _find_accounts(client, account, removed) if each != account]
     except RequestFailed as error:
         if error.code != "not_entitled":  # Somebody else writes the draft, for a signer who cannot connect.
             raise
@@ -108,60 +123,83 @@ def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:
     return unchecked
 
 
-def _confirm_no_retired_key(new: dict[bytes, int], names: Names) -> None:
-    """``load_keys`` lists a key that a rotation has replaced under the name of its file."""
+async def fetch_former_keys(client: Client, names: Names, accounts: Collection[bytes]) -> dict[bytes, dict[bytes, str]]:
+    """Return for each account the keys that it should not get again, each with the reason. It takes one request."""
+    # ``load_keys`` lists a key that a rotation has replaced under the name of its file.
     retired = {name: key for name, key in names.keys.items() if current_path(Path(name)) != Path(name)}
     current = {key for name, key in names.keys.items() if name not in retired}
-    for name, key in retired.items():
-        if key in new and key not in current:
-            risk = f"the policy would put a rotated key back in force: {name}"
-            confirm_risk(risk, "Use the owner's present card, since a card from before the rotation has the old key")
+    found = {each: {key: name for name, key in retired.items() if key not in current} for each in accounts}
+    if await client.signing_clock.is_in_force(Gate.FORMER_KEYS):
+        asked = [each for each in found if each]
+        answers = await client.read_shared(ViewAnswer, [("view", ("former_keys", (each,))) for each in asked])
+        for account, answer in zip(asked, answers, strict=True):
+            if not isinstance(answer, RequestFailed):
+                for key in unpack(FormerKeys, answer.statement).keys:
+                    found[account].setdefault(key, f"the party has removed key {key.hex()[:16]}")
+            elif answer.code not in ("not_entitled", "unknown_account"):
+                raise answer
+    return found
 
 
-def _confirm_no_founders_key(genesis: Genesis, account: bytes, unproven: dict[bytes, int]) -> None:
+def confirm_no_former_key(keys: Iterable[bytes], former: Mapping[bytes, str]) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` for a key that ``fetch_former_keys`` has listed."""
+    for key in sorted(former.keys() & keys):
+        risk = f"the policy would put a rotated key back in force: {former[key]}"
+        confirm_risk(risk, "Use the owner's present card, since a card from before the rotation has the old key")
+
+
+def _confirm_no_founders_key(genesis: Genesis, account: bytes, keys: set[bytes]) -> None:
     for member in genesis.members:
-        if member.account != account and any(key in unproven for key, _ in member.policy.keys):
+        if member.account != account and any(key in keys for key, _ in member.policy.keys):
             confirm_risk(f"a key of the member {member.name} would sign for this account", "Check the cards")
 
 
-def _confirm_spare_keys(policy: Policy, unproven: dict[bytes, int]) -> None:
-    total_weight = sum(weight for _, weight in policy.keys)
-    for key, weight in unproven.items():
-        if total_weight - weight < policy.threshold:
-            confirm_risk(
-                f"the account would be locked if the new key {key.hex()[:16]} is wrong or lost",
-                "List a further key, so that the others suffice without it. Or add the key first, and require it once "
-                "it has signed",
-            )
-
-
-async def _confirm_recovery(client: Queries, party: bytes, policy: Policy) -> None:
-    """Refuse to recover a party while a replaced key would, or might, stay in force in another of its accounts."""
+async def _confirm_way_back(client: Queries, account: bytes, policy: Policy, unproven: set[bytes]) -> None:
+    """Refuse a policy that needs keys which are not known to work, unless guardians could replace them."""
+    if policy.satisfied_by(dict(policy.keys).keys() - unproven):
+        return
     try:
-        exposed = await _find_exposed_accounts(client, party, policy)
+        guardians = (await client.recovery(account)).statement.policies
+    except RequestFailed as error:
+        if error.code != "not_entitled":
+            raise
+        guardians = ()
+    if not guardians or not all(each.guardians for each in guardians):  # A pending change may remove them.
+        confirm_risk(
+            "the account would be locked if its new keys are wrong or lost, since it has no guardians",
+            "Name guardians first, with 'p2pledger account recovery set'. Or add the keys first, and require them once "
+            "they have signed",
+        )
+
+
+async def _confirm_recovery(client: Client, account: bytes, policy: Policy) -> None:
+    """Refuse a recovery while a replaced key would, or might, stay in force in another account of the same party."""
+    try:
+        exposed = await _find_exposed_accounts(client, account, policy)
     except RequestFailed as error:
         if error.code != "not_entitled":
             raise
         confirm_risk(
             "a replaced key may still sign for the party's other accounts, which you may not read",
-            "Ask the owner whether it has other accounts, and start their recoveries first",
+            "Ask the owner whether it has other accounts, and recover those too",
         )
         return
     if exposed:
         confirm_risk(
             f"a replaced key would still sign for the party's other accounts: {_listed(exposed)}",
-            "Start their recoveries first, or change their policies",
+            "Change their policies first. Or recover them too, and accept this risk for all but the last",
         )
 
 
-async def _find_exposed_accounts(client: Queries, party: bytes, policy: Policy) -> list[bytes]:
+async def _find_exposed_accounts(client: Client, account: bytes, policy: Policy) -> list[bytes]:
     """Return the party's other accounts that have a replaced key, and no pending recovery that removes it."""
-    present = (await client.recovery(party)).statement.keys  # Unlike the account, it shows suspended keys.
+    present = (await client.recovery(account)).statement.keys  # Unlike the account, it shows suspended keys.
     replaced, exposed = {each.key for each in present} - dict(policy.keys).keys(), []
-    for account in await _find_other_accounts(client, party, replaced):
-        pending = [line for line in (await client.recovery(account)).statement.latest if line.status == "pending"]
-        if not pending or any(each.key in replaced for each in pending[0].keys):
-            exposed.append(account)
+    party = owner.party if (owner := await fetch_owner(client, account)) else account
+    for other in await _find_accounts(client, party, replaced):
+        pending = [line for line in (await client.recovery(other)).statement.latest if line.status == "pending"]
+        if other != account and (not pending or any(each.key in replaced for each in pending[0].keys)):
+            exposed.append(other)
     return exposed
 
 
@@ -170,8 +208,8 @@ def _listed(accounts: list[bytes]) -> str:
     return ", ".join(each.hex() for each in accounts[:_MAX_SHOWN_ACCOUNTS]) + more
 
 
-async def _find_other_accounts(client: Queries, party: bytes, keys: set[bytes]) -> list[bytes]:
-    """Return a party's further accounts that have any of these keys; none if ``party`` is an ordinary account."""
+async def _find_accounts(client: Queries, party: bytes, keys: set[bytes]) -> list[bytes]:
+    """Return a party's accounts that have any of these keys. An ordinary account stands only for itself."""
     try:
         lines = (await fetch_all_pages(partial(client.account_keys, party))).statement.lines if keys else ()
     except RequestFailed as error:
@@ -182,4 +220,4 @@ async def _find_other_accounts(client: Queries, party: bytes, keys: set[bytes]) 
             )
             return []
         raise
-    return [line.account for line in lines if line.account != party and any(each.key in keys for each in line.keys)]
+    return [line.account for line in lines if any(each.key in keys for each in line.keys)]

@@ -106,7 +106,7 @@ async def _find_disclosure(
     for order in orders:
         if not (named := getattr(order, "party", b"") or getattr(order, "account", b"")):
             return "it names no party, so it may affect one that runs a node"
-        if not getattr(order, "party", b"") and (owner := await _fetch_owner(client, named)) and owner.is_sub_account:
+        if not getattr(order, "party", b"") and (owner := await fetch_owner(client, named)) and owner.is_sub_account:
             return "the sub-account's customer may run a node. Name the customer as the order's party"
         target, *_ = await _fetch_custody_chain(client, named)
         party = await client.party(target)
@@ -138,7 +138,7 @@ async def _fetch_custody_chain(client: Client, account: bytes) -> list[bytes]:
     """Return an account's party, or the account itself if it has none, and then its custodians."""
     owners, custodians = [], []
     for _ in range(_MAX_TIERS):
-        if (owner := await _fetch_owner(client, account)) is None:
+        if (owner := await fetch_owner(client, account)) is None:
             break
         owners.append(owner.party)
         custodians.append(owner.custodian)
@@ -146,7 +146,7 @@ async def _fetch_custody_chain(client: Client, account: bytes) -> list[bytes]:
     return [owners[0] if owners else account, *custodians]
 
 
-async def _fetch_owner(client: Client, account: bytes) -> _Owner | None:
+async def fetch_owner(client: Client, account: bytes) -> _Owner | None:
     """Return an account's registration. That of a sub-account names its broker twice, and never its customer."""
     if not any(account) or (row := (await client.row(_OWNERS_TABLE, account)).value) is None:
         return None

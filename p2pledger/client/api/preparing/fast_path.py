@@ -126,8 +126,12 @@ def _without_invalid_keys(calls: list[PreparedCall | None]) -> list[PreparedCall
     return [call if _has_valid_keys([call]) else None for call in calls]
 
 
+def _opens_in(calls: Sequence[PreparedCall | None]) -> list[Open]:
+    return [each for call in calls if call for each in call.operations if isinstance(each, Open)]
+
+
 def _has_valid_keys(calls: Sequence[PreparedCall | None]) -> bool:
-    if opens := [each for call in calls if call for each in call.operations if isinstance(each, Open)]:
+    if opens := _opens_in(calls):
         from p2pledger.client.api.checks.new_keys import require_valid_keys
 
         try:
@@ -181,7 +185,7 @@ class FastPath:
                 await self._read_accounts_and_books(calls, lookups, guesses)
                 prepared = await self._build_all(calls, lookups, base)
                 await self._complete_sides(calls, prepared, lookups.sides)
-                prepared = _without_invalid_keys(prepared)
+                prepared = await self._without_former_keys(_without_invalid_keys(prepared), base)
                 built = [call for call in prepared if call]
                 await self._check_prices(built)
                 await require_safe_bids(self._client, [operation for call in built for operation in call.operations])
@@ -202,6 +206,18 @@ class FastPath:
         if not is_sound:
             return [None] * len(calls)
         return [call if call and call.keypairs else None for call in prepared]
+
+    async def _without_former_keys(self, calls: list[PreparedCall | None], names: Names) -> list[PreparedCall | None]:
+        """Decline each call that opens an account with a key that was rotated out."""
+        if not (openers := {each.opener for each in _opens_in(calls)}):
+            return calls
+        from p2pledger.client.api.checks.new_keys import fetch_former_keys
+
+        former = await fetch_former_keys(self._client, names, openers)
+        return [
+            None if any(key in former[x.opener] for x in _opens_in([call]) for key, _ in x.policy.keys) else call
+            for call in calls
+        ]
 
     async def _read_accounts_and_books(
         self, calls: Sequence[PlainCall], lookups: Lookups, guesses: list[ReadRequest]
