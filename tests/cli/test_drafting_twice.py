@@ -89,6 +89,12 @@ def test_two_drafts_with_a_key_or_a_reference_pay_once(cluster, run, tmp_path, h
     assert ledger.holdings(B)[CASH] == before + paid
 
 
+def test_a_generated_command_gives_its_draft_the_key(cluster, p2pledger, tmp_path):
+    words = "tx", "raw", "transfer", "--source", A, "--target", B, "--asset", CASH, "--amount", 1, "--once", "D-3"
+    done = p2pledger(*words, "--draft", tmp_path / "draft", "-d", cluster.directory)
+    assert ("uses up the idempotency key" in done.data) == (cluster.ledger().client.genesis.rules >= 10)
+
+
 def test_a_request_executes_a_draft_that_has_its_key(cluster):
     ledger = cluster.ledger()
     if ledger.client.genesis.rules < 10:

@@ -78,6 +78,11 @@ def test_a_claim_is_sent_alone_and_can_be_repeated(cluster):
     assert (again.id, again.is_repeat) == (first.id, True)
 
 
+def key_refusal(ledger):
+    """From rules version 10 on, the ledger refuses the key of a request. Before, the client does."""
+    return "name_reused" if ledger.client.genesis.rules >= 10 else "other_route"
+
+
 def test_a_key_pays_once_whichever_route_comes_first(cluster, run):
     ledger = cluster.ledger()
     before, pay = ledger.holdings("broker-2")[CASH], f"tx transfer broker-1 broker-2 {CASH} 3 --json --once"
@@ -87,8 +92,10 @@ def test_a_key_pays_once_whichever_route_comes_first(cluster, run):
     assert code_of(ledger.request_approval, [call], once="direct") == "other_route"
     request = ledger.request_approval([call], once="requested")
     for _ in ("pending", "executed"):
-        assert run(f"{pay} requested").values["code"] == "other_route"
-        assert code_of(ledger.all_of, [call], once="requested") == "other_route"
+        refused = run(f"{pay} requested")
+        assert (refused.code > 0, request.id.hex()[:16] in refused.data) == (True, True)
+        with sync.connect(cluster.directory) as other:
+            assert code_of(other.all_of, [call], once="requested") == key_refusal(ledger)
         request = ledger.approve(request)
     assert ledger.holdings("broker-2")[CASH] == before + 6
     ledger.reject(ledger.request_approval([call], once="rejected"))
@@ -104,9 +111,12 @@ def test_a_second_program_finds_the_request_of_a_four_eyes_account(cluster, run)
     pay = f"tx raw transfer --source {joint} --target broker-2 --asset {CASH} --amount 1"
     assert run(f"{pay} --once k --for-approval").code == 0
     with sync.connect(cluster.directory) as other:
-        assert code_of(other.transfer, joint, "broker-2", CASH, 1, once="k") == "other_route"
+        assert code_of(other.transfer, joint, "broker-2", CASH, 1, once="k") == key_refusal(ledger)
         item = "transfer", {"source": joint, "target": "broker-2", "asset": CASH, "amount": 1, "once": "k"}
-        assert code_of(other.each_of, [item]) == "other_route"
+        if ledger.client.genesis.rules >= 10:
+            assert other.each_of([item])[0].reason.title == "key_reused"
+        else:
+            assert code_of(other.each_of, [item]) == "other_route"
         other.transfer(joint, "broker-2", CASH, 1, once="another").check()
 
 

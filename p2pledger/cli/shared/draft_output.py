@@ -29,7 +29,7 @@ async def write_draft(
     path: Path,
     payer: bytes,
     max_fee: int | None,
-    once: str = "",
+    once: str,
 ) -> Draft:
     """Write an unsigned draft of these operations. Without ``payer``, the first required signer pays."""
     from p2pledger.client.api.ledger_base import build_draft

@@ -393,7 +393,7 @@ def send_operation(
             async with remote.connect(asker, node) as client:
                 operation, names = await asked_for(client)
                 payer = account_named_by(names, sign[0]) if sign else b""
-                return await write_draft(client, [operation], names, path, payer, max_fee)
+                return await write_draft(client, [operation], names, path, payer, max_fee, once)
 
         tell_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return
