@@ -405,7 +405,7 @@ async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine
 
     try:
         told = await client.shortages([encode(operation.values()) for operation in transaction.operations])
-    except RequestFailed:  # a node of an earlier version does not know the question
+    except RequestFailed:
         return ()
     return told.statement.lines
 

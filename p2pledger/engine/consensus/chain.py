@@ -931,7 +931,7 @@ class ChainEngine(Engine):
         own = [node for node in self._ancestry(self._head) if node is not self._root]
         past = [fork, *(each for each in self._past_blocks.values() if each.ref.height > fork.ref.height)]
         past += [PastBlock(node.ref, node.note) for node in reversed(own)]
-        if isinstance(standing, PosEligibility) and standing.total_stake:
+        if isinstance(standing, PosEligibility):
             side = (PastBlock(node.ref, node.note) for node in self._tree.values() if node.executed)
             return has_more_stake(tree, past, standing, self._finality_depth, chain(self._stale_blocks, side))
         own_weight = self._head.ref.weight - max(fork.ref.weight, self._start_block.weight)

@@ -42,7 +42,7 @@ class PosEligibility:
     coin_age_cap: int
     stake: Callable[[bytes], Stake | None]
     stakes_of: Callable[[bytes], tuple[tuple[bytes, Stake], ...]]
-    total_stake: Callable[[], int | None] | None = None
+    total_stake: Callable[[], int | None]
 
 
 @dataclass(frozen=True, slots=True)

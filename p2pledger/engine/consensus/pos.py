@@ -26,30 +26,18 @@ The proof is the stake's identifier (32 bytes).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from p2pledger.engine.consensus.eligibility import Eligibility, PosEligibility, Stake
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.engine.consensus.pos_rivals import PosBlockSummary
-from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerTurn, SlotClock, walk_with_depths
+from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerTurn, SlotClock
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
 
 _MAX_TARGET: Final = (1 << 256) - 1
 _MAX_SEARCHED_SLOTS: Final = 16
-_RIVAL_TARGET_FACTOR: Final = 2
-"""The factor by which a rival chain's target may be easier than the target at the fork."""
-
-
-class _RivalPathStep(NamedTuple):
-    """A header of a rival path, with the weight of the path up to it."""
-
-    stake_id: bytes
-    moved_before: Stake | None
-    modifier: bytes
-    lot: bytes
-    weight: int
 
 
 def kernel_hash(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
@@ -140,35 +128,5 @@ class PosRule:
         return None
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[PastBlock], standing: Eligibility) -> int:
-        """Estimate the coin-age that known rows have consumed on the heaviest path, counting only winning draws.
-
-        A minority can raise this figure, so it decides a stop only if the standing has no ``total_stake``.
-        """
-        assert isinstance(standing, PosEligibility)
-        notes = [each.note for each in past if isinstance(each.note, PosBlockSummary)]
-        if len(notes) < len(past):
-            return 0
-        at_fork = {note.stake_id: note.stake for note in reversed(notes[1:])}
-        path: list[_RivalPathStep] = []
-        moved: dict[bytes, Stake | None] = {}
-        heaviest = 0
-        for depth, header in walk_with_depths(branch):
-            while len(path) > depth:
-                left = path.pop()
-                moved[left.stake_id] = left.moved_before
-            if depth > len(path) or len(notes) <= depth < self._modifier_depth:
-                continue  # Our own chain is too short to tell.
-            if depth < self._modifier_depth:
-                modifier = notes[depth].modifier
-            else:
-                modifier = next_modifier(path[-1].modifier, path[-self._modifier_depth].lot)
-            name, weight = header.proof, path[-1].weight if path else 0
-            lot, before = kernel_hash(modifier, name, header.view), moved.get(name)
-            row = before or at_fork.get(name, standing.stake(name))
-            if row and row.key == header.proposer and (before or row.since_height <= past[0].ref.height):
-                age = coin_age(row, header.height, notes[0].coin_age_cap)
-                moved[name] = Stake(row.amount, header.height, row.key)
-                weight += age if kernel_wins(lot, notes[0].base_target * _RIVAL_TARGET_FACTOR, age) else 0
-            path.append(_RivalPathStep(name, before, modifier, lot, weight))
-            heaviest = max(heaviest, weight)
-        return heaviest
+        """Return no weight: a minority can inflate coin-age, so ``pos_rivals.py`` compares stake instead."""
+        return 0

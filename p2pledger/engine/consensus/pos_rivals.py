@@ -62,7 +62,7 @@ def has_more_stake(
         if (row := standing.stake(name)) and row.key == key
         if row.since_height <= undecided_height or name in last_slots
     }
-    total = standing.total_stake() if supporters and standing.total_stake else None
+    total = standing.total_stake() if supporters else None
     support = sum(supporters.values())
     if total is None or 3 * support < total or not own_chain:
         return False

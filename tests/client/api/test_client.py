@@ -15,7 +15,6 @@ from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.reading.transaction_lookup import outcomes_from_index
 from p2pledger.cluster.proofs import fetch_holding_proof
-from p2pledger.cluster.settle import settle
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
@@ -454,11 +453,10 @@ async def test_a_timed_out_transaction_may_still_become_final(mock_clock: MockCl
     _, data = signed(GENESIS, 1, Issue(CASH, BANK, 1))
     mock_clock.autojump_threshold = 0.05
     async with client_of(FakeNode(accept_all)) as client:
-        for waiting in (client.submit_and_wait([data], timeout_s=5), settle(client, [data], timeout_s=5)):
-            with pytest.raises(TimedOut, match="the transaction was not final within 5 s") as caught:
-                await waiting
-            assert isinstance(caught.value, InvalidInput)  # as which callers of ``settle`` know it
-            assert (caught.value.code, caught.value.exit_code) == ("timeout", 5)
+        with pytest.raises(TimedOut, match="the transaction was not final within 5 s") as caught:
+            await client.submit_and_wait([data], timeout_s=5)
+        assert isinstance(caught.value, InvalidInput)  # as which callers of ``settle`` know it
+        assert (caught.value.code, caught.value.exit_code) == ("timeout", 5)
 
 
 async def test_waiting_ends_at_the_given_timeout(mock_clock: MockClock) -> None:

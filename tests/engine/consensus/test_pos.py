@@ -47,6 +47,7 @@ def standing(base_target: int, **rows: Stake) -> PosEligibility:
         AGE_CAP,
         table.get,
         lambda key: tuple(sorted((name, stake) for name, stake in table.items() if stake.key == key)),
+        lambda: sum(stake.amount for stake in table.values()),
     )
 
 
@@ -323,40 +324,3 @@ def test_a_withdrawal_does_not_stop_both_sides(is_restarted: bool) -> None:
     amounts = (2000, 1500, 1500, 1)
     assert stops("00000", "12121", amounts, is_restarted=is_restarted)
     assert not stops("12121", "00000", amounts, withdrawn="2", is_restarted=is_restarted)
-
-
-def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_draws() -> None:
-    toy = FakePosLedger(KEYS, (5, 7, 1, 1))
-    toy.base_target = 2**256
-    past = [PastBlock(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
-    assert RULE.rival_weight(chain_by("0x10"), past, toy.standing()) == 5 * 1 + 7 * 3 + 5 * 3
-
-
-@pytest.mark.parametrize("paths", [("0101", "0222"), ("0222", "0101")])
-def test_a_rival_tree_weighs_as_much_as_its_heaviest_path(paths) -> None:
-    toy = FakePosLedger(KEYS, (5, 7, 1, 1))
-    toy.base_target = 2**256
-    past = [PastBlock(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
-    tree = chain_by(paths[0]) + chain_by(paths[1])[1:]
-    assert RULE.rival_weight(tree, past, toy.standing()) == 5 * 1 + 7 * 2 + 5 * 2 + 7 * 2
-
-
-@pytest.mark.slow
-def test_a_program_with_the_released_five_field_standing_still_gets_the_alarm(monkeypatch) -> None:
-    standing = FakePosLedger.standing
-
-    def released(toy: FakePosLedger) -> PosEligibility:
-        new = standing(toy)
-        return PosEligibility(new.base_target, new.modifier, new.coin_age_cap, new.stake, new.stakes_of)
-
-    def link(world: ChainWorld, source: Any, target: Any, message: Any) -> int | None:
-        return None if world.now_ms < 180_000 and (source.index < 1) != (target.index < 1) else 20
-
-    monkeypatch.setattr(FakePosLedger, "standing", released)
-    world = ChainWorld("pos", 4, seed=5, link=link)
-    world.start()
-    world.run(180_000)
-    world.greet()
-    world.run(60_000)
-    assert disagreement(world.seats) is not None
-    assert world.seats[0].contradictions
