@@ -455,7 +455,7 @@ async def test_a_timed_out_transaction_may_still_become_final(mock_clock: MockCl
     async with client_of(FakeNode(accept_all)) as client:
         with pytest.raises(TimedOut, match="the transaction was not final within 5 s") as caught:
             await client.submit_and_wait([data], timeout_s=5)
-        assert isinstance(caught.value, InvalidInput)  # as which callers of ``settle`` know it
+        assert isinstance(caught.value, InvalidInput)
         assert (caught.value.code, caught.value.exit_code) == ("timeout", 5)
 
 
