@@ -39,7 +39,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
         account = next(each.account for each in genesis.members if each.name == "B")
 
         def set_policy(*keys):
-            with sync.connect(tmp_path / "B") as ledger:
+            with sync.connect(tmp_path / "B") as ledger, accept_risk():  # The clerk's key returns.
                 policy = f"1 of {', '.join(each.checked_public_key for each in keys)}"
                 return ledger.do("set_policy", account="B", policy=policy).check().height
 

@@ -45,9 +45,6 @@ EDITS = (
     Edit(OTHER_REGISTER, "docs/market/corporate-actions.md", "--kind split", "--accept-risk --kind split"),
     Edit(OTHER_REGISTER, "docs/market/overview.md", "--kind interest", "--accept-risk --kind interest"),
     Edit(
-        "one wrong card could lock", "docs/start/brokers-and-customers.md", "set-policy ", "set-policy --accept-risk "
-    ),
-    Edit(
         "`import` with discrepancies",
         "docs/start/settlement-day.md",
         "$ p2pledger import birch.csv --party Birch --own-side -d birch",
