@@ -13,7 +13,7 @@ import os
 import pickle
 import shutil
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from hashlib import sha256
 from itertools import islice
 from pathlib import Path
@@ -115,13 +115,26 @@ class _Market:
     def execute(self, transactions: Sequence[bytes] = ()) -> None:
         progress, network, maker, zero = self.progress, _SPEC.network_id, _KEYS[_CSD], bytes(32)
         height, time_ms = progress.height, progress.time_ms = progress.height + 1, progress.time_ms + _BLOCK_MS
-        header = Header(network, 0, height, height, zero, time_ms, maker.public_key, zero, zero, zero, zero)
+        header = Header(
+            network,
+            0,
+            height,
+            height,
+            zero,
+            time_ms,
+            maker.public_key,
+            zero,
+            zero,
+            zero,
+            zero,
+            protocol_version=NEWEST_RULES,
+        )
         batches = []
         if transactions:
             batch = core.encode_batch(network, maker.public_key, 0, height, transactions)
             batches.append(core.scan_batch(sign_batch(batch, maker), network, _LIMITS))
         began_s = process_time()
-        outcome = execute_block(self.state, batches, header=replace(header, protocol_version=NEWEST_RULES), spec=_SPEC)
+        outcome = execute_block(self.state, batches, header=header, spec=_SPEC)
         self.state.release()
         self.state = outcome.version
         block_s = process_time() - began_s

@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.market.gas import GasBudget
-from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import MAX_RULE_BYTES, Reason, reason_message
@@ -85,7 +85,7 @@ class BlockContext:
     height: int
     time_ms: int
     spec: Chainspec
-    rules_version: int = FIRST_RULES
+    rules_version: int
     is_rerun: bool = False
     """Whether this is a second run, after the transaction crashed under a rules version without fault containment.
 

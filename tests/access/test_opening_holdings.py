@@ -74,6 +74,7 @@ def test_an_import_that_loses_a_race_compares_the_quantity(tmp_path, p2pledger, 
             assert load(issuer, party, quantity) == expected
 
 
+@pytest.mark.usefixtures("retired_rules")
 def test_holdings_that_0_5_0_imported_are_recognised(tmp_path, p2pledger, monkeypatch):
     admit_retired_clients(monkeypatch)
     environment = os.environ | environment_of(program_of("ee852d0a"))

@@ -115,7 +115,7 @@ def header(height: int, time_ms: int | None = None, **changes: Any) -> Header:
         "parent_receipts_root": ZERO_HASH,
         "validators_hash": ZERO_HASH,
     }
-    return Header(**{**fields, **changes})
+    return Header(**{"protocol_version": FIRST_RULES, **fields, **changes})
 
 
 def signed(

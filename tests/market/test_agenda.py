@@ -166,7 +166,14 @@ def test_due_work_comes_before_the_transactions_of_its_block_and_of_a_simulation
     payment = world.signed(Transfer(ALICE, BOB, BOND, 1_000), "alice")
 
     def said(at_ms: int) -> Reason:
-        return simulate(world.version, payment, height=world.height + 1, time_ms=at_ms, spec=world.spec).receipt.reason
+        return simulate(
+            world.version,
+            payment,
+            height=world.height + 1,
+            time_ms=at_ms,
+            spec=world.spec,
+            rules_version=world.rules_version,
+        ).receipt.reason
 
     root = world.version.root()
     assert said(time_ms - 1) is Reason.OK

@@ -78,7 +78,7 @@ def signed_transactions() -> list[bytes]:
 
 def header(height: int = 3) -> Header:
     return Header(NETWORK, 0, 7, height, b"p" * 32, 1_500_000_000_123, KEYS[0].public_key, b"b" * 32, b"s" * 32,
-                  b"r" * 32, VALIDATORS.hash)  # fmt: skip
+                  b"r" * 32, VALIDATORS.hash, protocol_version=FIRST_RULES)  # fmt: skip
 
 
 def full_block() -> Block:

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from p2pledger import core
 from p2pledger.primitives.chain.blocks import MAX_BLOCK_BYTES, MAX_PROOF_BYTES, Block, Header, genesis_block, sign_batch
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
@@ -106,7 +107,7 @@ def test_a_block_of_all_digests_that_fit_is_within_the_limit() -> None:
     full = Header(**{**{name: getattr(samples.header(), name) for name in ("network_id", "parent", "proposer",
         "parent_state_root", "parent_receipts_root", "validators_hash")}, "epoch": U64_MAX, "view": U64_MAX,
         "height": U64_MAX, "time_ms": U64_MAX, "batches_root": core.merkle_root(digests),
-        "proof": bytes(MAX_PROOF_BYTES)})  # fmt: skip
+        "protocol_version": FIRST_RULES, "proof": bytes(MAX_PROOF_BYTES)})  # fmt: skip
     data = Block(full, digests, bytes(64)).encode()
     assert len(data) <= MAX_BLOCK_BYTES
     assert Block.decode(data).digests == digests
@@ -116,7 +117,9 @@ def test_a_block_of_all_digests_that_fit_is_within_the_limit() -> None:
 
 
 def test_the_genesis_block_is_that_of_the_protocol() -> None:
-    block = genesis_block(network_id=NETWORK, genesis_hash=b"g" * 32, time_ms=77, validators_hash=b"v" * 32)
+    block = genesis_block(
+        network_id=NETWORK, genesis_hash=b"g" * 32, time_ms=77, validators_hash=b"v" * 32, rules=FIRST_RULES
+    )
     header = block.header
     assert (header.height, header.view, header.epoch, header.time_ms) == (0, 0, 0, 77)
     assert header.parent == b"g" * 32

@@ -108,6 +108,7 @@ def without_measures(answer: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.usefixtures("retired_rules_everywhere")
 def test_commands_answer_as_they_did(
     commit: str, tmp_path: Path, p2pledger: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,10 +1,9 @@
 """A network that a fault of rules version 4 has halted recovers as docs/operating/upgrading.md describes.
 
 Processes of the released program die at the reset date of a loan that names no rate. Today's program starts on
-their directories, executes that block, and activates the newest rules by vote.
+their directories, executes that block, and votes itself up to the newest rules.
 """
 
-import json
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -19,7 +18,6 @@ from p2pledger.cluster.rules import rules_standing
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from tests.cli.commands import Command
 from tests.released.history import REPOSITORY, environment_of, program_of
 
 RELEASE = "e67925b"
@@ -84,16 +82,11 @@ def loan_without_a_rate_name() -> Terms:
 
 @pytest.mark.slow
 async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rules(
-    p2pledger: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def install(program: Path) -> None:
         for name, value in environment_of(program).items():
             monkeypatch.setenv(name, value)  # the nodes inherit it
-
-    async def run(*words: object) -> str:
-        done = await trio.to_thread.run_sync(p2pledger, *words, "--directory", folder)
-        assert done.code == 0, done
-        return done.data
 
     folder = tmp_path / "network"
     install(await trio.to_thread.run_sync(program_of, RELEASE))
@@ -108,17 +101,7 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
         ledger = await cluster.ledger("broker-1")
         (await ledger.trade("broker-3", "broker-4", BOND, 5, price=f"500 {CASH}")).check()
         assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000 - 1_000
-        assert (await rules_standing(RemoteNetwork(folder))).in_force == 4
-
-        for number, version in enumerate(range(5, NEWEST_RULES + 1), 1):  # A vote activates only the next version.
-            (tmp_path / "rules.toml").write_text(
-                f'title = "New rules"\n[[change]]\ndo = "activate_rules"\nversion = {version}\n'
-            )
-            await run("network", "proposal", "make", tmp_path / "rules.toml", "--by", "CCDC")
-            for member in cluster.nodes[:3]:
-                await run("network", "proposal", "vote", number, "yes", "--by", member)
-            await run("network", "proposal", "show", number, "--wait")
-            assert json.loads(await run("network", "rules", "show", "--json"))["in_force"] == version
+        assert (await rules_standing(RemoteNetwork(folder))).in_force == NEWEST_RULES
 
         [task] = (await ledger.client.tasks(cluster.consortium.account("broker-1"))).statement.lines
         assert task.what == "end_contract"

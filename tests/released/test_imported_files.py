@@ -12,6 +12,7 @@ from tests.services.importing.imports import started
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("retired_rules")
 def test_settled_pending_and_drafted_rows_do_not_enter_again(tmp_path, p2pledger, monkeypatch):
     admit_retired_clients(monkeypatch)
     released = environment(**environment_of(program_of("c7905d87")))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
@@ -60,10 +59,20 @@ class Chain:
             unsigned = core.encode_batch(self._spec.network_id, self._maker.public_key, 0, self._height, transactions)
             columns = [core.scan_batch(sign_batch(unsigned, self._maker), self._spec.network_id, _LIMITS)]
         zero, height = bytes(32), self._height
-        header = Header(
-            self._spec.network_id, 0, height, height, zero, time_ms, self._maker.public_key, zero, zero, zero, zero
+        self.header = Header(
+            self._spec.network_id,
+            0,
+            height,
+            height,
+            zero,
+            time_ms,
+            self._maker.public_key,
+            zero,
+            zero,
+            zero,
+            zero,
+            protocol_version=NEWEST_RULES,
         )
-        self.header = replace(header, protocol_version=NEWEST_RULES)
         begun = time.thread_time()
         outcome = execute_block(self.version, columns, header=self.header, spec=self._spec)
         taken = time.thread_time() - begun

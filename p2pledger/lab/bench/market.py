@@ -28,6 +28,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
@@ -153,10 +154,20 @@ class Market:
 
     def _header(self, height: int) -> Header:
         zero, time_ms = bytes(32), _START_MS + 1_000 * height
-        header = Header(
-            self._spec.network_id, 0, height, height, zero, time_ms, self._maker.public_key, zero, zero, zero, zero
+        return Header(
+            self._spec.network_id,
+            0,
+            height,
+            height,
+            zero,
+            time_ms,
+            self._maker.public_key,
+            zero,
+            zero,
+            zero,
+            zero,
+            protocol_version=NEWEST_RULES,
         )
-        return replace(header, protocol_version=self.genesis.rules)
 
     def _columns(self, transactions: Sequence[bytes]) -> core.Columns:
         unsigned = core.encode_batch(self._spec.network_id, self._maker.public_key, 0, self._height, transactions)

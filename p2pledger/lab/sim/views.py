@@ -41,6 +41,7 @@ from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.engine.consensus.tally import find_certificate_fault
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
@@ -117,7 +118,11 @@ class _Mesh:
         keypairs.sort(key=lambda keypair: keypair.public_key)
         self.validators = Validators.of(0, [Validator(keypair.public_key) for keypair in keypairs])
         self._genesis = genesis_block(
-            network_id=_NETWORK, genesis_hash=ZERO_HASH, time_ms=1, validators_hash=self.validators.hash
+            network_id=_NETWORK,
+            genesis_hash=ZERO_HASH,
+            time_ms=1,
+            validators_hash=self.validators.hash,
+            rules=FIRST_RULES,
         )
         self.seats = [_Seat(keypair, self.validators, self._genesis) for keypair in keypairs]
         self.now_ms = _FIRST_MS
@@ -207,6 +212,7 @@ class _Mesh:
             parent_state_root=ZERO_HASH,
             parent_receipts_root=ZERO_HASH,
             validators_hash=self.validators.hash,
+            protocol_version=FIRST_RULES,
         )
         return Block(header, digests)
 

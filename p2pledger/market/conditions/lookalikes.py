@@ -10,7 +10,7 @@ from typing import ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Party, Table, TableRow
 from p2pledger.market.rule import BlockContext, Refused
-from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.lookalikes import name_keys, skeleton_with_marks
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
@@ -58,7 +58,7 @@ def owner_of(books: Books, kind: NameKind, text: str) -> bytes | None:
     return None if row is None else row.owner
 
 
-def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int = FIRST_RULES) -> None:
+def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int) -> None:
     """Refuse with ``looks_alike``, naming the other owner, if somebody else has a name that looks like this one."""
     row = books.row(Lookalike, _key(books, kind, text, by_spelling=Gate.VOWEL_SIGNS.applies(rules_version)))
     if row is not None and row.owner != owner:
@@ -88,7 +88,7 @@ def _by_key(names: tuple[str, ...]) -> dict[bytes, list[str]]:
     return found
 
 
-def take_name(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int = FIRST_RULES) -> None:
+def take_name(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int) -> None:
     """Reserve a name for its owner. Call ``require_distinct`` first."""
     key = _key(books, kind, text, by_spelling=Gate.VOWEL_SIGNS.applies(rules_version))
     row = books.row(Lookalike, key)

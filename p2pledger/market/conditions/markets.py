@@ -13,7 +13,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.holdings.buckets import Spot
-from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
@@ -205,7 +205,7 @@ def first_attempt_ms(
     calendar: CalendarRow,
     day: int,
     time_ms: int,
-    rules_version: int = FIRST_RULES,
+    rules_version: int,
     *,
     is_ready: bool = True,
 ) -> int:

@@ -12,7 +12,7 @@ from p2pledger.market.conditions.holders import MOST_COUNTED
 from p2pledger.market.features.instruments.holder_rules import HOLDING_PAGE
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import MAX_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -32,7 +32,7 @@ class DueBudget:
 
     left: int
 
-    def take(self, books: Books, operation: Operation, taken: int, rules_version: int = FIRST_RULES) -> int:
+    def take(self, books: Books, operation: Operation, taken: int, rules_version: int) -> int:
         """Charge an operation, and return the transaction's cost so far: ``taken`` plus this operation's."""
         if isinstance(operation, AddLegs | Affirm | Cancel | LockInstruction | Settle):
             row = books.row(InstructionRow, operation.instruction)

@@ -109,7 +109,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import MAX_GAS, Parameters
 from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake, decode_scanned
-from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MAX_EFFORT, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -330,7 +330,7 @@ def simulate(
     height: int,
     time_ms: int,
     spec: Chainspec,
-    rules_version: int = FIRST_RULES,
+    rules_version: int,
 ) -> Simulation:
     """Return the receipt that this transaction would get alone in a block at this state, height and time.
 

@@ -93,7 +93,7 @@ def past_trace(index: IndexReader, read: Reading, fields: Fields) -> ProgramTrac
         message = core.evm.Message(
             inputs.sender, address_of(program), report.data, inputs.gas - 1, code=inputs.code or None
         )
-        environment = environment_of(BlockContext(height, time_ms, read.block.spec))
+        environment = environment_of(BlockContext(height, time_ms, read.block.spec, read.block.rules_version))
         with suppress(PageFull):
             core.trace_program(_Replay(index, height, inputs), environment, message, tracer.step, core.keccak256)
     return tracer.page()

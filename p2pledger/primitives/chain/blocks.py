@@ -7,15 +7,12 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.chain.activation import is_possible_version
-from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG, BLOCK_TAG, SEAL_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
 
-PROTOCOL_VERSION: Final = FIRST_RULES
-"""The default rules version of a genesis. Blocks have this version until a later one comes into force."""
 MAX_BLOCK_BYTES: Final = 65_536
 """The maximum size of an encoded block: a header, up to ``max_block_batches`` digests, and a seal."""
 MAX_PROOF_BYTES: Final = 512
@@ -54,7 +51,7 @@ class Header:
     parent_state_root: bytes
     parent_receipts_root: bytes
     validators_hash: bytes
-    protocol_version: int = PROTOCOL_VERSION
+    protocol_version: int
     """The rules version by which the block is executed (``activation.py``)."""
     proof: bytes = b""
     """The proof that the proposer may produce this block, in the consensus engine's own format. It is the last field,
@@ -165,9 +162,7 @@ def _check_digests(header: Header, digests: tuple[bytes, ...]) -> None:
         raise PeerFault("batches_root in the header does not match the block's batch digests", code="bad_batches_root")
 
 
-def genesis_block(
-    *, network_id: bytes, genesis_hash: bytes, time_ms: int, validators_hash: bytes, rules: int = FIRST_RULES
-) -> Block:
+def genesis_block(*, network_id: bytes, genesis_hash: bytes, time_ms: int, validators_hash: bytes, rules: int) -> Block:
     """Return the block of height 0. It is unsigned, since every node derives it from the genesis."""
     header = Header(
         network_id=network_id,

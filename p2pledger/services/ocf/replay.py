@@ -18,6 +18,7 @@ from p2pledger.market.features.cap_table.feature import CAP_TABLE
 from p2pledger.market.features.cap_table.history import apply_event
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.cap_table_events import Event, decode_event
@@ -80,7 +81,9 @@ class Replay:
         """Compute the response of a cap-table view from the replayed state."""
         if self._state is None:
             self._state = _Rows((block, self.books.read(*block)) for block in self.books.written_keys())
-        block = BlockContext(0, self.day * DAY_MS, cast("Chainspec", None))  # These views read only the time.
+        block = BlockContext(
+            0, self.day * DAY_MS, cast("Chainspec", None), rules_version=NEWEST_RULES
+        )  # These views read only the time.
         try:
             found = _VIEWS[name](
                 Reading(self._state, block, bytes(32)), Fields(arguments, what=name, count=len(arguments))

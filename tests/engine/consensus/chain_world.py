@@ -60,6 +60,7 @@ from p2pledger.engine.consensus.rule import ProducerRule, SlotClock
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import BlockRecord, Record
 from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 
@@ -85,7 +86,11 @@ def keypairs_of(n: int) -> list[Keypair]:
 def genesis_of(keypairs: Sequence[Keypair]) -> Block:
     validators = Validators.of(0, [Validator(keypair.public_key) for keypair in keypairs])
     return genesis_block(
-        network_id=NETWORK, genesis_hash=bytes(32), time_ms=GENESIS_MS, validators_hash=validators.hash
+        network_id=NETWORK,
+        genesis_hash=bytes(32),
+        time_ms=GENESIS_MS,
+        validators_hash=validators.hash,
+        rules=FIRST_RULES,
     )
 
 
@@ -106,7 +111,7 @@ def make_block(parent: BlockRef, keypair: Keypair, proof: bytes, *, slot: int | 
         "validators_hash": ZERO_HASH,
         "proof": proof,
     }
-    return Block(Header(**{**fields, **changes}), digests).sealed(keypair)
+    return Block(Header(**{"protocol_version": FIRST_RULES, **fields, **changes}), digests).sealed(keypair)
 
 
 # --- toy ledgers ----------------------------------------------------------------------------------------------------

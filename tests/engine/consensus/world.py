@@ -49,6 +49,7 @@ from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
@@ -71,7 +72,9 @@ def validators_of(keypairs: Iterable[Keypair]) -> Validators:
 
 
 def genesis_of(validators: Validators) -> Block:
-    return genesis_block(network_id=NETWORK, genesis_hash=bytes(32), time_ms=1, validators_hash=validators.hash)
+    return genesis_block(
+        network_id=NETWORK, genesis_hash=bytes(32), time_ms=1, validators_hash=validators.hash, rules=FIRST_RULES
+    )
 
 
 def make_block(
@@ -91,7 +94,7 @@ def make_block(
         "parent_receipts_root": ZERO_HASH,
         "validators_hash": validators.hash,
     }
-    return Block(Header(**{**fields, **changes}), digests)  # type: ignore[arg-type]
+    return Block(Header(**{"protocol_version": FIRST_RULES, **fields, **changes}), digests)  # type: ignore[arg-type]
 
 
 def make_vote(keypairs: list[Keypair], signer: int, kind: VoteKind, view: int, block: bytes = ZERO_HASH) -> Vote:

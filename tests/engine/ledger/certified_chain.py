@@ -68,7 +68,7 @@ class Chain:
         state = self.states[min(parent.height, len(self.states) - 1)]
         return Header(
             GENESIS.network_id, epoch, view, parent.height + 1, parent.id, parent.time_ms + 1, proposer,
-            core.merkle_root([]), state.root(), ZERO_HASH, validators.hash,
+            core.merkle_root([]), state.root(), ZERO_HASH, validators.hash, protocol_version=FIRST_RULES,
         )  # fmt: skip
 
     def turn(self, height: int, *, up_to: int = 0) -> ValidatorSetProof:

@@ -99,7 +99,7 @@ def test_an_operation_of_later_rules_is_not_executed_by_earlier_ones() -> None:
     signed = chain.signed(approved(chain, 4, 2, *PRODUCERS), "alice")
     root = chain.version.root()
     at = {"height": 1, "time_ms": chain.spec.genesis_time_ms + 1, "spec": chain.spec}
-    assert simulate(chain.version, signed, **at).receipt.reason.title == "not_in_force"
+    assert simulate(chain.version, signed, **at, rules_version=FIRST_RULES).receipt.reason.title == "not_in_force"
     assert simulate(chain.version, signed, **at, rules_version=3).receipt.reason.title == "ok"
     assert chain.titles(signed) == ["not_in_force"]
     assert chain.version.root() != root, "the block pays its proposer"

@@ -13,6 +13,7 @@ from p2pledger.engine.network.rate_limits import TokenBucket
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.sync import Sync
 from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import PeerFault
 from tests.engine.network.small_network import NODE_KEYS, genesis_of
 
@@ -25,7 +26,19 @@ def chain_of(length: int) -> list[Block]:
     parent = ZERO
     for height in range(1, length + 1):
         header = Header(
-            bytes(8), 0, height, height, parent, height, ZERO, core.merkle_root([]), ZERO, ZERO, ZERO, proof=b"!"
+            bytes(8),
+            0,
+            height,
+            height,
+            parent,
+            height,
+            ZERO,
+            core.merkle_root([]),
+            ZERO,
+            ZERO,
+            ZERO,
+            proof=b"!",
+            protocol_version=FIRST_RULES,
         )
         blocks.append(Block(header, ()))
         parent = header.id

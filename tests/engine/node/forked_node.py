@@ -29,6 +29,7 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord
 from p2pledger.primitives.chain.transactions import Define, Issue, SetFinality, Transaction, Transfer
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.schema.forms import Operation
 from tests.engine.network.small_network import (
     ACCOUNTS,
@@ -162,6 +163,7 @@ class ForkedNode:
             parent_state_root=state_root,
             parent_receipts_root=receipts_root,
             validators_hash=self.genesis.validator_set.hash,
+            protocol_version=FIRST_RULES,
         )
         block = Block(header, tuple(digests))
         self.node.chain.add(block)

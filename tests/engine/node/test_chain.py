@@ -6,13 +6,27 @@ from p2pledger import core
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.node.chain import Chain
 from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.versions import FIRST_RULES
 
 ROOT_OUTCOME = Outcome(core.empty_state({0: 2}), b"", b"", bytes(32), bytes(32))
 
 
 def block(height: int, parent: bytes, *, view: int, digests: tuple[bytes, ...] = ()) -> Block:
     zero = bytes(32)
-    header = Header(bytes(8), 0, view, height, parent, height, zero, core.merkle_root(digests), zero, zero, zero)
+    header = Header(
+        bytes(8),
+        0,
+        view,
+        height,
+        parent,
+        height,
+        zero,
+        core.merkle_root(digests),
+        zero,
+        zero,
+        zero,
+        protocol_version=FIRST_RULES,
+    )
     return Block(header, digests)
 
 

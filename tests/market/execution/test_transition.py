@@ -31,6 +31,7 @@ from p2pledger.primitives.chain.transactions import (
     SignedTransaction,
     Transfer,
 )
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.policies import Policy
@@ -198,7 +199,7 @@ def test_a_row_that_no_rule_could_have_written_stops_the_node(market: Market) ->
 
 def test_a_transaction_that_is_none_cannot_be_simulated() -> None:
     with pytest.raises(PeerFault):
-        simulate(founded().version, b"\x92", height=2, time_ms=0, spec=SPEC)
+        simulate(founded().version, b"\x92", height=2, time_ms=0, spec=SPEC, rules_version=FIRST_RULES)
 
 
 # Random transactions: mostly sensible, often not, from a seed.
@@ -309,7 +310,7 @@ def test_the_rule_that_refuses_is_named_beside_the_receipt_and_remembered() -> N
     late = PlaceOffer(ALICE, bytes(16), BOND, 1, CASH, 1, 1, 5, b"")
     refused = signed(late, "alice", salt="late")
     batches = [[signed(PAY, "alice", salt=1), signed(PAY, "alice", salt=2)], [signed(PAY, "alice", salt=3), refused]]
-    said = simulate(market.version, refused, height=2, time_ms=2_000, spec=SPEC)
+    said = simulate(market.version, refused, height=2, time_ms=2_000, spec=SPEC, rules_version=FIRST_RULES)
     outcome = market.outcome(batches)
     assert [receipt.code for receipt in outcome.receipts()] == [0, 0, 0, Reason.LATE]
     assert dict(outcome.rules) == {3: "expiry of the offer"}
@@ -341,26 +342,32 @@ def test_simulate_gives_the_receipt_that_execution_gives(seed: int, later: int) 
     for _ in range(8):
         data = some_transaction(dice, height)
         columns = batch([data])
-        simulation = simulate(market.version, data, height=height, time_ms=9, spec=SPEC)
+        simulation = simulate(market.version, data, height=height, time_ms=9, spec=SPEC, rules_version=FIRST_RULES)
         outcome = execute_block(market.version, [columns], header=header(height, 9), spec=SPEC)
         assert simulation.receipt == outcome.receipt(0)
         assert (simulation.height, simulation.time_ms) == (height, 9)
         assert simulation.generation == market.version.generation
         assert simulation.state_root == market.version.root()
         decoded = SignedTransaction.decode(data)
-        assert simulate(market.version, decoded, height=height, time_ms=9, spec=SPEC) == simulation
+        assert (
+            simulate(market.version, decoded, height=height, time_ms=9, spec=SPEC, rules_version=FIRST_RULES)
+            == simulation
+        )
 
 
 def test_simulate_writes_nothing_and_its_answer_may_be_asked_before_signing() -> None:
     market = founded()
     root = market.version.root()
     pay = signed(PAY, "alice")
-    answer = simulate(market.version, pay, height=2, time_ms=0, spec=SPEC)
+    answer = simulate(market.version, pay, height=2, time_ms=0, spec=SPEC, rules_version=FIRST_RULES)
     assert answer.receipt == Receipt(SignedTransaction.decode(pay).id, 0, 0)
     assert market.version.root() == root
     assert market.version.count(Table.REPLAY) == founded().version.count(Table.REPLAY)
     forged = pay[:-64] + bytes(64)
-    assert simulate(market.version, forged, height=2, time_ms=0, spec=SPEC).receipt == answer.receipt
+    assert (
+        simulate(market.version, forged, height=2, time_ms=0, spec=SPEC, rules_version=FIRST_RULES).receipt
+        == answer.receipt
+    )
 
 
 def test_the_block_time_is_no_part_of_a_plain_rule() -> None:

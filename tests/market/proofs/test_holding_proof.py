@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.proofs.holding_proof import HoldingProof, ProvedHolding, check_holding, owner_in, rows_to_prove
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.transactions import Lock, Transfer
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
@@ -53,7 +54,7 @@ def finality(world: World) -> bytes:
     validators = genesis.validator_set
     block = Header(
         genesis.network_id, 0, world.height + 1, world.height + 1, ZERO_HASH, world.now_ms + 1, key("csdc").public_key,
-        core.merkle_root([]), world.version.root(), ZERO_HASH, validators.hash,
+        core.merkle_root([]), world.version.root(), ZERO_HASH, validators.hash, protocol_version=FIRST_RULES,
     )  # fmt: skip
     vote = Vote.make(genesis.network_id, 0, block.view, VoteKind.FINALISE, block.id, 0, key("csdc"))
     certificate = replace(Certificate.of({0: vote}), view=block.view)

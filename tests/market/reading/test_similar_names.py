@@ -12,6 +12,7 @@ from p2pledger.market.reading import similar_names
 from p2pledger.market.reading.budget import Budgeted
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.oversight.reports.names import find_party
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.directory import Directory
 from tests.market.market_world import founded
@@ -27,7 +28,7 @@ def with_investors(count):
         names = {sha256(number.to_bytes(4)).digest(): f"Fund {number}" for number in range(count)}
         for account, name in (names | {LAST: NAME}).items():
             books.put(Party, account, Party(name, ("investor",)))
-            take_name(books, NameKind.PARTY, name, account)
+            take_name(books, NameKind.PARTY, name, account, rules_version=FIRST_RULES)
 
     write(world := founded(), add)
     return world

@@ -12,6 +12,7 @@ from p2pledger.market.conditions.cross_ledger import Checkpoint, VoteRow
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
@@ -50,6 +51,7 @@ def foreign_vote(trade: bytes, ledger: bytes, height: int, time_ms: int) -> Rela
         parent_state_root=state.root(),
         parent_receipts_root=ZERO_HASH,
         validators_hash=_VALIDATORS.hash,
+        protocol_version=FIRST_RULES,
     )
     vote = 0, height, VoteKind.FINALISE, header.id
     certificate = Certificate(*vote, ((0, _KEY.sign(vote_message(header.network_id, *vote))),))

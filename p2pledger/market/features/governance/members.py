@@ -26,7 +26,6 @@ from p2pledger.market.conditions.parties import (
 from p2pledger.market.features.governance.rows import OperatorRow
 from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles
 from p2pledger.primitives.market.lookalikes import is_valid_name
@@ -54,7 +53,7 @@ def require_member(books: Books, member: bytes) -> Party:
     return party
 
 
-def admit_member(books: Books, change: AdmitMember, height: int, rules_version: int = FIRST_RULES) -> None:
+def admit_member(books: Books, change: AdmitMember, height: int, rules_version: int) -> None:
     """Admit a member. Its account derives from its name, as for the members of the genesis."""
     account = genesis_account_id(change.name)
     _require_clean(change.name)

@@ -123,7 +123,7 @@ class RegisterPartyRule:
                 free_name(books, NameKind.LEI, present.lei, party)
         take_name(books, NameKind.PARTY, name, party, block.rules_version)
         if operation.lei:
-            take_name(books, NameKind.LEI, operation.lei, party)
+            take_name(books, NameKind.LEI, operation.lei, party, block.rules_version)
         books.put(Party, party, Party(name, roles, operation.lei, operation.country, sponsor))
 
 

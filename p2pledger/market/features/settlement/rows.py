@@ -28,7 +28,7 @@ from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -425,7 +425,7 @@ def require_revocable(row: InstructionRow) -> None:
         raise Refused(Reason.IRREVOCABLE)
 
 
-def settlement_day(calendar: CalendarRow, day: int, time_ms: int, rules_version: int = FIRST_RULES) -> int:
+def settlement_day(calendar: CalendarRow, day: int, time_ms: int, rules_version: int) -> int:
     """Return the day on which an instruction for ``day`` settles, given the calendar and the block's time.
 
     Refuse with ``bad_value_date`` if it is not a business day. After its cut-off, refuse with ``late``, unless the

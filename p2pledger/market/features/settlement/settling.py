@@ -113,7 +113,7 @@ from p2pledger.market.holdings.movement import Cause, Movement, Note
 from p2pledger.market.move import force, move
 from p2pledger.market.reading.causes import Original
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_asset
-from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Affirm, Instruct, LockInstruction, Origin, Settle
@@ -702,7 +702,7 @@ def simulate_settlement(
     *,
     height: int = 0,
     time_ms: int = 0,
-    rules_version: int = FIRST_RULES,
+    rules_version: int,
 ) -> SettlementForecast:
     """Return the result of ``settle`` on the instruction's settlement date, or at ``time_ms`` if that is later.
 

@@ -18,6 +18,7 @@ from p2pledger.primitives.chain.records import (
     ReceiptsRecord,
     Record,
 )
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 
@@ -37,6 +38,7 @@ def block_at(height: int, parent: bytes) -> Block:
         parent_state_root=ZERO_HASH,
         parent_receipts_root=ZERO_HASH,
         validators_hash=ZERO_HASH,
+        protocol_version=FIRST_RULES,
     )
     return Block(header, ())
 

@@ -190,7 +190,12 @@ def test_after_the_cut_off_nothing_new_is_locked_for_the_day(late: Lateness, end
     world = founded()
     world.do(calendar(late=late), "operator")
     identifier = matched(world, calendar="TARGET", at_ms=at(TODAY, 15))
-    assert simulate_settlement(world.version, identifier, world.spec, time_ms=at(TODAY, 16, 0, 0, 999)).reason == 0
+    assert (
+        simulate_settlement(
+            world.version, identifier, world.spec, time_ms=at(TODAY, 16, 0, 0, 999), rules_version=world.rules_version
+        ).reason
+        == 0
+    )
     world.refuse(ends, settle(identifier, "alice"), "alice", at_ms=at(TODAY, 16, 0, 1))
     if late is Lateness.MOVE:
         world.do(lock(identifier, "alice"), "alice")
@@ -288,10 +293,10 @@ CHANGES = (
 def test_what_is_locked_settles_at_its_date_whatever_lies_between(change: object) -> None:
     world = founded()
     identifier = locked_at_venue(world)
-    said = simulate_settlement(world.version, identifier, world.spec)
+    said = simulate_settlement(world.version, identifier, world.spec, rules_version=world.rules_version)
     assert (said.reason, said.rule, said.time_ms) == (Reason.OK, "", at(TODAY + 1, 8))
     change(world)  # type: ignore[operator]
-    assert simulate_settlement(world.version, identifier, world.spec) == said
+    assert simulate_settlement(world.version, identifier, world.spec, rules_version=world.rules_version) == said
     world.do(settle(identifier, "sse"), "sse", at_ms=at(TODAY + 1, 8))
     assert world.free("bob", BOND) == 1_010
 
@@ -580,8 +585,15 @@ def test_what_has_run_out_is_not_locked_in_the_last_moment() -> None:
     world.do(SetHold(identifier, account("bob"), False), "bob")
     expires_ms = state(world, identifier).expires_ms
     row = state(world, identifier)
-    assert simulate_settlement(world.version, identifier, world.spec, time_ms=expires_ms).reason is Reason.OK
-    late = simulate_settlement(world.version, identifier, world.spec, time_ms=expires_ms + 1)
+    assert (
+        simulate_settlement(
+            world.version, identifier, world.spec, time_ms=expires_ms, rules_version=world.rules_version
+        ).reason
+        is Reason.OK
+    )
+    late = simulate_settlement(
+        world.version, identifier, world.spec, time_ms=expires_ms + 1, rules_version=world.rules_version
+    )
     assert (late.reason, late.rule) == (Reason.LATE, "20 business days after the settlement day")
     assert row.is_open
 
@@ -804,13 +816,16 @@ def test_legs_over_both_registers_settle_together() -> None:
 
 def test_simulate_settlement_says_what_settle_gives() -> None:
     world = founded()
-    assert simulate_settlement(world.version, NOWHERE, world.spec).reason is Reason.UNKNOWN_INSTRUCTION
+    assert (
+        simulate_settlement(world.version, NOWHERE, world.spec, rules_version=world.rules_version).reason
+        is Reason.UNKNOWN_INSTRUCTION
+    )
     for legs, expected in ((dvp(), (Reason.OK, "")), (dvp(quantity=2_000), (Reason.INSUFFICIENT_FREE, "leg 0"))):
         identifier = matched(world, legs, settle_day=TODAY + 3)
-        said = simulate_settlement(world.version, identifier, world.spec)
+        said = simulate_settlement(world.version, identifier, world.spec, rules_version=world.rules_version)
         assert (said.reason, said.rule, said.time_ms) == (*expected, at(TODAY + 3))
         root = world.version.root()
-        simulate_settlement(world.version, identifier, world.spec)
+        simulate_settlement(world.version, identifier, world.spec, rules_version=world.rules_version)
         assert world.version.root() == root, "nothing is written"
 
 
