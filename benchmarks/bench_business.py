@@ -168,8 +168,10 @@ class Market:
                 if not core.verify_columns(batches[0]).valid:
                     raise RuntimeError("a signature is wrong")
             self.spent["work"] += sum(batches[0].work(COSTS))
-        header = Header(network, 0, height, height, zero, self.now_ms, maker.public_key, zero, zero, zero, zero)
-        self.last = Block(replace(header, protocol_version=NEWEST_RULES), ())
+        header = Header(
+            network, 0, height, height, zero, self.now_ms, maker.public_key, zero, zero, zero, zero, NEWEST_RULES
+        )
+        self.last = Block(header, ())
         with self.timed("execute"):
             outcome = execute_block(self.state, batches, header=self.last.header, spec=self.spec)
         if self.histories is not None:

@@ -596,7 +596,7 @@ AFTER_USED_IDENTIFIER: Final = {
         "--reference"
     ),
     "enter_trading_order": "It was entered before, so do not send it again. A further order needs a new --reference",
-    "publish_value": "'p2pledger market correct-value' changes a published value (rules version 7)",
+    "publish_value": "'p2pledger market correct-value' changes a published value",
 }
 """The hint for ``identifier_used``, by operation.
 

@@ -32,6 +32,7 @@ headers = st.builds(
     parent_state_root=hashes,
     parent_receipts_root=hashes,
     validators_hash=hashes,
+    protocol_version=st.just(FIRST_RULES),
     proof=st.binary(max_size=40),
 )
 

@@ -147,7 +147,7 @@ class LedgerBase:
     ) -> Outcome:
         """Transfer an amount of an asset (``CNY@ICBC``) from one account to another.
 
-        ``reference`` is a text of up to 64 bytes that the target sees, and needs rules version 8.
+        ``reference`` is a text of up to 64 bytes that the target sees.
         ``confidential`` pays from the source's notes, to a ticket that the target has lodged.
         """
         if confidential and reference:

@@ -20,8 +20,8 @@ Who was paid in notes is known only to the keys that collected. A successor ther
 collections only if it has these keys. It pays nothing of a collection whose notes it reads differently than the
 collector did, because it would not recognise the earlier payments.
 
-Under rules version 5 the money must pass through the keeper's own account. It is left in the pool while a debt or a
-regulatory order could take it there, or it would have to wait there.
+A collection from rules version 5 is in the keeper's own account. It is not paid out while a debt or a regulatory order
+could take it there.
 """
 
 from __future__ import annotations
@@ -47,9 +47,7 @@ from p2pledger.market.conditions.concerns import account_flags, is_concerned
 from p2pledger.market.features.confidential.openings import OVERDUE_MS
 from p2pledger.market.rule import Refused, require_asset
 from p2pledger.primitives.backoff import Backoff
-from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.confidential import (
     MAX_NAMED_NOTES,
@@ -209,30 +207,18 @@ class Distributor:
             if line is None:
                 return
             record_ms = 0 if line.is_redemption else line.record_ms
-            units, hidden = self._units(asset, record_ms, b"")
+            units, _ = self._units(asset, record_ms, b"")
             unread = self._count_unread(asset, record_ms, b"")
-        payer = await self._safe_account(asset, line.money)
-        if not units or (hidden and payer == keeper.account):
+        if not units:
             raise _by_hand("the keeper does not know the notes on which the income was paid")
         if line.left != line.received:
             raise _by_hand("a part has been paid by hand")
         gap = "SELECT 1 FROM gaps WHERE asset = ? AND to_ms >= ?"
         if line.is_redemption and self._db.execute(gap, [asset, line.overdue_ms - OVERDUE_MS]).fetchone():
             raise _by_hand("the register may lack some of the redeemed notes")
-        operation = PayPoolIncome(keeper.account, asset, action, line.money, line.left, payer)
+        operation = PayPoolIncome(keeper.account, asset, action, line.money, line.left, pool_account(asset))
         salt = IN_NOTES + unread.to_bytes(2, "big") + record_ms.to_bytes(6, "big")
         (await keeper.transact([operation], salt)).check()
-
-    async def _safe_account(self, asset: bytes, money: bytes) -> bytes:
-        """Return the account into which a pool's income is collected. Raises InvalidInput if it could be lost there."""
-        keeper = self._keeper
-        header = Block.decode((await keeper.client.block(keeper.register.height)).block).header
-        if Gate.SEGREGATED_ASSETS.applies(header.protocol_version):
-            return pool_account(asset)
-        await self._require_unclaimed(money)
-        if not self._has_open_pool(money):
-            raise _by_hand(f"{asset_text(money)} has no pool, and would have to wait in the keeper's own account")
-        return keeper.account
 
     async def _require_unclaimed(self, money: bytes) -> None:
         account = self._keeper.account
@@ -248,8 +234,6 @@ class Distributor:
             self._keeper.register.hidden_units(asset)  # The ledger deletes empty notes with the pool's last unit.
         if not self._has_open_pool(pool.money):
             return
-        if self._keeper.register.unspent(asset):
-            await self._safe_account(asset, pool.money)  # Until then, the owners can withdraw the money themselves.
         notes: list[tuple[bytes, NoteContents]] = []
         for note, contents, is_frozen in self._keeper.register.unspent(pool.asset):
             try:

@@ -128,12 +128,12 @@ def test_a_file_that_defines_no_supported_message_is_refused(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("retired_rules")
-def test_a_malformed_bylaw_of_older_rules_is_reported(tmp_path, p2pledger):
+def test_a_malformed_bylaw_of_older_rules_is_reported(tmp_path):
     with Cluster(1, seed=7, directory=tmp_path, processes=False, rules=8, overrides={"epoch_blocks": 8}) as cluster:
         office, text = Office(tmp_path, at_noon(cluster)), f"sese.023.001.11=abc sese.020.001.08={'a' * 64}"
         change = f'[[change]]\ndo = "set_bylaw"\nname = "{ISO20022_BYLAW}"\ntext = "{text}"'
         vote(office, cluster.nodes[0], f'title = "Typo"\n{change}', 1)
-        assert p2pledger("network", "rules", "upgrade", "--wait", "-d", tmp_path).code == 0
+        assert office.run("network", "rules", "upgrade", "--wait").code == 0
         command = [sys.executable, "-m", "p2pledger", "message", "in", office.file("T1"), "-d", tmp_path]
         command += "--as", "broker-1"
         done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -21,11 +21,9 @@ from tests.sizes import sized
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("rules", sized([9], full=[5, 9]))
-@pytest.mark.usefixtures("retired_rules")
-async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_files(monkeypatch, caplog, rules):
+async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_files(monkeypatch, caplog):
     caplog.set_level("INFO", "p2pledger.keeper")
-    async with open_desk(BOND, CNY, rules=rules) as desk:
+    async with open_desk(BOND, CNY) as desk:
         await issue(desk)
         await announce(desk, "interest", "2.50", 1)
         await desk.cluster.fast_forward("3d")
@@ -132,7 +130,7 @@ async def test_a_redemption_waits_for_withdrawals_and_a_coupon_outlasts_the_pool
 
 async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holder(monkeypatch, caplog):
     caplog.set_level("INFO", "p2pledger.keeper")
-    async with open_desk(BOND, rules=9) as desk:
+    async with open_desk(BOND) as desk:
         await issue(desk)
         kept = await desk.ledger.client.final_height() + 1
         await announce(desk, "interest", "2.50", 1)

@@ -1,4 +1,4 @@
-"""A keeper's service runs on while its network goes from rules version 5 to 6, with a coupon half distributed."""
+"""A keeper finishes a coupon that was collected under rules version 5, into its own account, and half distributed."""
 
 import pytest
 
@@ -16,15 +16,17 @@ pytestmark = pytest.mark.slow
 
 @pytest.mark.parametrize("by_hand", [False, True])
 @pytest.mark.usefixtures("retired_rules")
-async def test_coupons_from_before_and_after_the_upgrade_are_each_paid_once(caplog, by_hand):
+async def test_coupons_from_before_and_after_the_upgrade_are_each_paid_once(caplog, monkeypatch, by_hand):
     caplog.set_level("INFO", "p2pledger.keeper")
     async with open_desk(BOND, CNY, rules=5, overrides={"epoch_blocks": 20}) as desk:
         ledger, client = desk.ledger, desk.ledger.client
         await issue(desk)  # A has 67 bonds in notes, and B 33.
         await ledger.lodge_tickets(A, CNY)
-        await announce(desk, "interest", "100", 1)
-        await desk.cluster.fast_forward("14d")
-        await logged(caplog, "1 of 2 holders are not paid yet")  # B has no tickets.
+        with monkeypatch.context() as patch:
+            patch.setattr("p2pledger.services.keeper.income.pool_account", lambda asset: desk.account("CSDC"))
+            await announce(desk, "interest", "100", 1)
+            await desk.cluster.fast_forward("14d")
+            await logged(caplog, "1 of 2 holders are not paid yet")  # B has no tickets.
 
         async def is_upgraded():
             return Block.decode((await client.block(await client.final_height())).block).header.protocol_version == 6

@@ -7,7 +7,7 @@ import pytest
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
 from tests.polling import await_until
-from tests.services.keeper.income import announce, cash, issue, logged
+from tests.services.keeper.income import announce, cash, issue
 
 OWN_BOND = "DE0005140008@CSDC"
 
@@ -15,12 +15,9 @@ OWN_BOND = "DE0005140008@CSDC"
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize(
-    ("rules", "pools"), [(6, [BOND]), (6, [BOND, CNY]), (5, [BOND, CNY])], ids=["public", "notes", "5"]
-)
-@pytest.mark.usefixtures("retired_rules")
-async def test_the_principal_reaches_the_owners_and_not_the_keepers_creditor(rules, pools, caplog):
-    async with open_desk(*pools, rules=rules) as desk:
+@pytest.mark.parametrize("pools", [[BOND], [BOND, CNY]], ids=["public", "notes"])
+async def test_the_principal_reaches_the_owners_and_not_the_keepers_creditor(pools):
+    async with open_desk(*pools) as desk:
         ledger, today = desk.ledger, time.time_ns() // 1_000_000 // DAY_MS
         await issue(desk)  # A has 67 bonds in notes, and B 33.
         for owner in (A, B) if CNY in pools else ():
@@ -42,9 +39,7 @@ async def test_the_principal_reaches_the_owners_and_not_the_keepers_creditor(rul
         async def is_paid():
             return sum((await gains()).values()) == 10_000
 
-        in_notes = rules > 5 and CNY in pools
-        if rules == 5:
-            await logged(caplog, "the keeper's own debts")
+        in_notes = CNY in pools
         if not in_notes:  # The keeper leaves the notes to their owners.
             for owner in (A, B):
                 await desk.own(owner).withdraw_notes(owner, BOND)

@@ -16,10 +16,8 @@ from tests.services.keeper.income import cash, issue
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("rules", [5, 6])
-@pytest.mark.usefixtures("retired_rules")
-async def test_a_redemption_is_paid_although_an_earlier_coupon_waits(rules):
-    async with open_desk(BOND, CNY, rules=rules) as desk:
+async def test_a_redemption_is_paid_although_an_earlier_coupon_waits():
+    async with open_desk(BOND, CNY) as desk:
         ledger, today, bond, money = desk.ledger, time.time_ns() // 1_000_000 // DAY_MS, asset_id(BOND), asset_id(CNY)
 
         async def send(operation):

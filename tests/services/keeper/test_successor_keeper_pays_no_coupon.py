@@ -44,10 +44,8 @@ async def pay_coupon(desk):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rules", [5, 6])
-@pytest.mark.usefixtures("retired_rules")
-async def test_a_later_coupon_is_distributed(rules):
-    async with open_desk(BOND, CNY, rules=rules) as desk:
+async def test_a_later_coupon_is_distributed():
+    async with open_desk(BOND, CNY) as desk:
         await desk.ledger.lodge_tickets(A, CNY)
         (await desk.ledger.do("redeem", asset=BOND, source=A, amount=10**6 - 100)).check()
         (await desk.ledger.enter_pool(A, BOND, 100)).check()

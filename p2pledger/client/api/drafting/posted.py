@@ -324,7 +324,7 @@ class PostedDraftCalls(LedgerBase):
         the first one while that is open or executed. Raises ``Refused``.
 
         A trade, repo or contract whose terms the other firm has booked is refused with ``already_booked``. ``separate``
-        declares a further one, and needs rules version 8. A repo or contract that equals an open one from a file
+        declares a further one. A repo or contract that equals an open one from a file
         raises InvalidInput with the same code.
 
         A regulatory order logs who can read it. If its target can, a network that was founded closed raises
