@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from p2pledger.services.tls import server_tls
+from p2pledger.engine.server.hosting.tls import server_tls
 from tests.services.certificates import client_tls, issue, trust
 
 

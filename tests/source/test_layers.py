@@ -27,7 +27,7 @@ LAYERS = {
     "client": "programs < api < light < confidential replica < access",
     "oversight": "reports < contract_texts data pfmi < verification",
     "services": (
-        "definitions face_values tls trade_amounts < importing fix iso20022 relay rscoin keeper"
+        "definitions face_values trade_amounts < importing fix iso20022 relay rscoin keeper"
         " < ocf venues wrappers < web"
     ),
     "lab": "application_calls determinism < load sandbox sim scenarios < demo bench < book_replay",

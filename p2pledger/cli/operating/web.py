@@ -86,10 +86,10 @@ def web(
     import trio
 
     from p2pledger.engine.directory.config import load_config
+    from p2pledger.engine.server.hosting.http_server import Traffic
     from p2pledger.engine.server.hosting.runner import Runner
+    from p2pledger.engine.server.hosting.tls import server_tls
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.services.tls import server_tls
-    from p2pledger.services.web.connections import Traffic
     from p2pledger.services.web.guard import Reach
     from p2pledger.services.web.serving import give_way, serve
 

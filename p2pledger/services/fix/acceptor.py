@@ -19,6 +19,7 @@ import trio
 
 from p2pledger.engine.network.transport.listening import open_listeners, unmap_ipv4
 from p2pledger.engine.network.transport.log_limit import LogLimit
+from p2pledger.engine.server.hosting.tls import ServerTls, tls_failure
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
@@ -26,7 +27,6 @@ from p2pledger.services.fix.codec import Framer, split
 from p2pledger.services.fix.connection import STREAM_ERRORS, WRITE_TIMEOUT_S, close_stream, run_connection
 from p2pledger.services.fix.session import LOGON_TIMEOUT_S, LOGOUT_TIMEOUT_S, Session, State
 from p2pledger.services.fix.tags import Tag
-from p2pledger.services.tls import ServerTls, tls_failure
 
 _MAX_LOGON_BYTES: Final = 8_192
 _HANDOVER_S: Final = 0.5

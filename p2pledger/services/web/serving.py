@@ -10,17 +10,19 @@ from typing import Final
 import trio
 
 from p2pledger.engine import system
+from p2pledger.engine.server.hosting.http_server import Reply, Traffic, serve_http
 from p2pledger.engine.server.observability.monitoring import Probe, Status, blocked_status, serving_status
 from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.web.access_log import AccessLog
 from p2pledger.services.web.app import application
-from p2pledger.services.web.connections import Traffic, serve_http
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.freshness import Watch
 from p2pledger.services.web.guard import Reach
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.node_session import Desk
+from p2pledger.services.web.problems import response_to
 
 DRAFTS_FOLDER: Final = "drafts"
 _AT_ONCE: Final = 4
@@ -76,10 +78,16 @@ async def serve(
             for limit in app.limits:
                 nursery.start_soon(limit.run)
             listening(f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}{reach.prefix}")
-            await serve_http(app, listener, trigger, reach.is_proxy, traffic)
+            await serve_http(app, refuse, listener, trigger, reach.is_proxy, traffic)
             nursery.cancel_scope.cancel()
     finally:
         shelf.close()
+
+
+def refuse(error: P2PLedgerError) -> Reply:
+    """Return the problem details for a request that does not reach the application."""
+    response = response_to(error)
+    return Reply(response.status_code, response.raw_headers, bytes(response.body))
 
 
 def give_way() -> None:

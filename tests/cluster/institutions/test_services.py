@@ -159,7 +159,7 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     market.at("A", "asset", "define", *shlex.split("--asset EUR@CSD --kind money --decimals 2 --issuer A --name x"))
     services.await_state("serving", "web", "fix", "relay", "keeper", "export")
     services.await_state("degraded", "mintette")  # No bank has opened a period.
-    assert re.search(r"fix_logged_on{.*} 1\n", trio.run(metrics_during_logon, market, services.addresses["fix"]))
+    assert re.search(r"fix_logged_on{.*} 1.0\n", trio.run(metrics_during_logon, market, services.addresses["fix"]))
     for address in services.addresses.values():
         promtool("check", "metrics", text=get(address, "/metrics")[1])
     wait_until(

@@ -34,9 +34,9 @@ def test_a_start_renews_the_copy_of_the_settings_and_counts_only_its_own_repairs
 
     for path in (market.folder("A") / "state").glob("*.pages"):
         path.write_bytes(bytes(path.stat().st_size))
-    assert "\np2pledger_repaired_total 1\n" in restart()
+    assert "\np2pledger_repaired_total 1.0\n" in restart()
     market.stop("A")
-    assert "\np2pledger_repaired_total 0\n" in restart()
+    assert "\np2pledger_repaired_total 0.0\n" in restart()
     assert "A has repaired 1" in market.tried("A", "node", "doctor").data
 
 

@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 from collections.abc import Iterator
+from contextlib import AsyncExitStack
 from importlib import import_module
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from p2pledger.engine.rpc.staleness import accept_stale
 from p2pledger.engine.server.hosting.runner import Runner
+from p2pledger.engine.server.observability.endpoints import open_probe_server
 from p2pledger.engine.server.observability.monitoring import (
     Probe,
     blocked_status,
@@ -205,3 +207,12 @@ def test_an_unread_output_does_not_stop_a_service(monkeypatch: pytest.MonkeyPatc
     with os.fdopen(ends[0], "rb", 0) as reader, os.fdopen(ends[1], "w") as writer, monkeypatch.context() as patch:
         patch.setattr("sys.stderr", writer)
         Runner("test").run(work)
+
+
+async def test_silent_and_malformed_connections_do_not_fail_a_liveness_check(port: int) -> None:
+    async with open_probe_server(f"127.0.0.1:{port}", Probe("sample")), AsyncExitStack() as stack:
+        for _ in range(50):
+            stream = await stack.enter_async_context(await trio.open_tcp_stream("127.0.0.1", port))
+        await stream.send_all(b"nonsense\r\n\r\n")
+        assert (await stream.receive_some()).startswith(b"HTTP/1.1 400 ")
+        assert await get(port, "/live") == (200, "live\n")

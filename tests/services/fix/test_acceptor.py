@@ -16,6 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from p2pledger.engine.server.hosting.tls import server_tls
 from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.services.fix.acceptor import Acceptor, listen
 from p2pledger.services.fix.codec import encode
@@ -25,7 +26,6 @@ from p2pledger.services.fix.message import Message
 from p2pledger.services.fix.session import Application, Session
 from p2pledger.services.fix.settings import Settings
 from p2pledger.services.fix.store import Store
-from p2pledger.services.tls import server_tls
 from tests.polling import await_until
 from tests.services.fix.echo_server import CLIENT, HOST, assert_echoes, serving
 from tests.services.fix.harness import Script, framed, order, report

@@ -185,7 +185,7 @@ def test_a_mintette_is_healthy_while_its_period_takes_payments(mint, tmp_path, m
         assert trio.run(service.check).is_healthy
         service.measure(metrics)
         for line in "period 2", "requests_total 2", "refusals_total 1":
-            assert f"p2pledger_mintette_{line}" in str(metrics).splitlines()
+            assert f"p2pledger_mintette_{line}.0" in str(metrics).splitlines()
         monkeypatch.setattr("p2pledger.services.rscoin.mintette.OPEN_LOAD", 1)
         assert "is full" in trio.run(service.check).sentence
         service.respond(BANK, encoded(Request(Verb.SEAL, mint.period.id)))

@@ -26,9 +26,9 @@ from tempfile import TemporaryDirectory
 
 import trio
 
+from p2pledger.engine.server.hosting.http_server import MAX_CONNECTIONS
 from p2pledger.services.iso20022.example import example
 from p2pledger.services.iso20022.inbox import FOLDER
-from p2pledger.services.web.connections import MAX_CONNECTIONS
 from p2pledger.sync import Cluster
 from tests.polling import wait_until
 from tests.services.web.conftest import Web

@@ -11,17 +11,19 @@ from starlette.requests import Request
 from starlette.responses import Response
 from trio.testing import wait_all_tasks_blocked
 
-from p2pledger.services.web import connections
-from p2pledger.services.web.connections import (
+from p2pledger.engine.server.hosting import http_server
+from p2pledger.engine.server.hosting.http_server import (
     HEAD_WITHIN_S,
     MAX_CHUNKS,
     MAX_HEAD_BYTES,
     MAX_HEADERS,
     PROXY_IDLE_S,
     STALLED_S,
+    Traffic,
     serve_http,
 )
 from p2pledger.services.web.guard import Guard, Reach
+from p2pledger.services.web.serving import refuse
 
 pytestmark = pytest.mark.usefixtures("mock_clock")
 CHUNKED = "Transfer-Encoding: chunked"
@@ -39,6 +41,7 @@ class Site:
         self.port = self.listener.getsockname()[1]
         self.clients: list[trio.SocketStream] = []
         self.open = 0
+        self.traffic = Traffic()
 
     async def __call__(self, scope, receive, send) -> None:
         self.open += 1
@@ -80,10 +83,10 @@ async def rest_of(stream: trio.SocketStream) -> bytes:
 
 @asynccontextmanager
 async def running(*proxies: str) -> AsyncIterator[Site]:
-    site = Site()
+    site, is_proxy = Site(), Reach(proxies=proxies).is_proxy
     async with trio.open_nursery() as nursery:
         nursery.start_soon(
-            serve_http, Guard(site, Reach()), site.listener, trio.sleep_forever, Reach(proxies=proxies).is_proxy
+            serve_http, Guard(site, Reach()), refuse, site.listener, trio.sleep_forever, is_proxy, site.traffic
         )
         try:
             yield site
@@ -209,9 +212,9 @@ async def test_a_trusted_proxy_may_pause_between_requests_but_not_within_one(moc
         assert (await rest_of(idle)).count(b"fine") == 1
 
 
-async def test_the_slowest_connection_makes_room_for_a_new_one(mock_clock, monkeypatch) -> None:
-    monkeypatch.setattr(connections, "MAX_CONNECTIONS", 3)
+async def test_the_slowest_connection_makes_room_for_a_new_one(mock_clock) -> None:
     async with running() as site:
+        site.traffic.max_connections = 3
         await site.connect(request("GET /work"))
         slowest = await site.connect(request("POST /", "Content-Length: 9"))
         mock_clock.jump(1)
@@ -227,14 +230,14 @@ async def test_the_slowest_connection_makes_room_for_a_new_one(mock_clock, monke
 async def test_a_server_that_is_full_of_work_says_so(monkeypatch) -> None:
     async with running() as site:
         with monkeypatch.context() as patch:
-            patch.setattr(connections, "MAX_CONNECTIONS", 1)
+            patch.setattr(site.traffic, "max_connections", 1)
             await site.connect(request("GET /work"))
             head, _, body = (await site.ask(b"")).partition(b"\r\n\r\n")
         assert (head[9:12], json.loads(body)["code"]) == (b"503", "busy")
 
 
 async def test_blocked_responses_hold_bounded_memory(mock_clock, monkeypatch) -> None:
-    monkeypatch.setattr(connections, "MAX_HELD_BYTES", 5 * 2**19)
+    monkeypatch.setattr(http_server, "MAX_HELD_BYTES", 5 * 2**19)
     async with running() as site:
         for _ in range(5):
             await site.connect(request("GET /stream"))

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from p2pledger.cluster.index_folder import folder_of
-from p2pledger.services.web import connections
+from p2pledger.engine.server.hosting import http_server
 from p2pledger.services.web.guard import MOST_BODY_BYTES, Guard, Reach
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_session import Desk
@@ -199,7 +199,7 @@ def test_the_manuals_proxies_reuse_a_connection_after_a_pause(program, server, t
     with proxied(program, documented(program), place.netloc, tmp_path) as proxy, proxy.client() as client:
         first = port_of_a_post()
         assert port_of_a_post() == first
-        monkeypatch.setattr(connections, "HEAD_WITHIN_S", 0.5)
+        monkeypatch.setattr(http_server, "HEAD_WITHIN_S", 0.5)
         assert port_of_a_post() == first
         with socket.create_connection(("127.0.0.1", place.port), PATIENCE_S) as later:
             assert later.recv(1) == b"", "the proxy's connection was idle for longer than this one"

@@ -7,21 +7,25 @@ from __future__ import annotations
 
 import json
 import logging
+import socket
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
-from typing import Final
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
-import h11
 import trio
 
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.network.transport.listening import open_listeners
+from p2pledger.engine.server.hosting.http_server import Reply, Traffic, serve_http
 from p2pledger.engine.server.observability.monitoring import Probe
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
-_MAX_CONNECTIONS: Final = 16
-_MAX_REQUEST_BYTES: Final = 8_192
-_TIMEOUT_S: Final = 5.0
+if TYPE_CHECKING:
+    from starlette.types import Receive, Scope, Send
+
+_MAX_CONNECTIONS: Final = 32
+"""Few, because they use the file descriptors of the service itself."""
 
 _log: Final = logging.getLogger("p2pledger.monitoring")
 
@@ -38,27 +42,20 @@ async def open_probe_server(address: str, probe: Probe) -> AsyncIterator[None]:
     except OSError as error:
         why, hint = error.strerror or str(error), "Change --metrics, or a node's setting metrics in config.json"
         raise InvalidInput(f"cannot listen on {address}", why=why, hint=hint, code="cannot_listen") from None
-    places = trio.Semaphore(_MAX_CONNECTIONS)
 
-    async def answer(stream: trio.SocketStream) -> None:
-        with stream.socket, trio.move_on_after(_TIMEOUT_S), suppress(trio.BrokenResourceError, h11.ProtocolError):
-            await _answer(stream, probe)
-        places.release()
+    async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            reply = await _build_reply(scope["method"], scope["path"], probe)
+        except Exception:
+            _log.exception("the status could not be determined")  # Monitoring must not end the service.
+            reply = _reply(500, "The log of the service gives the cause.\n")
+        await reply.send_to(send)
 
-    async def accept(listener: trio.SocketListener) -> None:
-        with listener.socket:
-            while True:
-                await places.acquire()  # Further callers wait in the kernel's queue.
-                try:
-                    nursery.start_soon(answer, await listener.accept())
-                except OSError:  # No file descriptor is left.
-                    places.release()
-                    await trio.sleep(0.1)
-
+    serve = partial(serve_http, answer, _refuse, ended=trio.sleep_forever, traffic=Traffic(_MAX_CONNECTIONS))
     failure: Exception | None = None
     async with trio.open_nursery() as nursery:
         for listener in listeners:
-            nursery.start_soon(accept, listener)
+            nursery.start_soon(serve, socket.socket(fileno=listener.socket.detach()))
         try:
             yield
         except Exception as error:  # Raised again below, outside of the nursery, which would wrap it.
@@ -75,36 +72,28 @@ async def serve_probe(address: str, probe: Probe, *, task_status: trio.TaskStatu
         await trio.sleep_forever()
 
 
-async def _answer(stream: trio.SocketStream, probe: Probe) -> None:
-    connection = h11.Connection(h11.SERVER, max_incomplete_event_size=_MAX_REQUEST_BYTES)
-    while (request := connection.next_event()) is h11.NEED_DATA:
-        connection.receive_data(await stream.receive_some(_MAX_REQUEST_BYTES))
-    if not isinstance(request, h11.Request):
-        return
-    try:
-        code, kind, text = await _build_response(request, probe)
-    except Exception:
-        _log.exception("the status could not be determined")  # Monitoring must not end the service.
-        code, kind, text = 500, "text/plain", "The log of the service gives the cause.\n"
+def _reply(status: int, text: str, kind: str = "text/plain") -> Reply:
     body = text.encode()
     headers = {"content-type": kind, "content-length": str(len(body)), "connection": "close", "allow": "GET, HEAD"}
-    head = connection.send(h11.Response(status_code=code, headers=list(headers.items())))
-    await stream.send_all(head if request.method == b"HEAD" else head + body)
+    return Reply(status, [(name.encode(), value.encode()) for name, value in headers.items()], body)
 
 
-async def _build_response(request: h11.Request, probe: Probe) -> tuple[int, str, str]:
-    """Return the status code, the content type and the body."""
-    path = request.target.partition(b"?")[0]
-    if request.method not in (b"GET", b"HEAD"):
-        return 405, "text/plain", "The methods are GET and HEAD.\n"
-    if path == b"/live":
-        return 200, "text/plain", "live\n"
-    if path == b"/metrics":
-        return 200, "text/plain; version=0.0.4; charset=utf-8", str(await probe.metrics())
-    if path not in (b"/ready", b"/health"):
-        return 404, "text/plain", "The endpoints are /live, /ready, /health and /metrics.\n"
+def _refuse(error: P2PLedgerError) -> Reply:
+    return _reply(503 if error.code == "busy" else 400, f"{error.what}\n")
+
+
+async def _build_reply(method: str, path: str, probe: Probe) -> Reply:
+    if method not in ("GET", "HEAD"):
+        return _reply(405, "The methods are GET and HEAD.\n")
+    if path == "/live":
+        return _reply(200, "live\n")
+    if path == "/metrics":
+        page = await trio.to_thread.run_sync(str, await probe.metrics())  # The first page imports its library.
+        return _reply(200, page, "text/plain; version=0.0.4; charset=utf-8")
+    if path not in ("/ready", "/health"):
+        return _reply(404, "The endpoints are /live, /ready, /health and /metrics.\n")
     status = await probe.status()
     values = {"schema": "p2pledger.health/1", "ok": status.is_healthy, "ready": status.is_ready, "service": probe.name}
     values |= {"state": status.state, "sentence": status.sentence, **status.details}
-    is_ok = status.is_ready if path == b"/ready" else status.is_healthy
-    return 200 if is_ok else 503, "application/json", json.dumps(values) + "\n"
+    is_ok = status.is_ready if path == "/ready" else status.is_healthy
+    return _reply(200 if is_ok else 503, json.dumps(values) + "\n", "application/json")

@@ -23,7 +23,7 @@ from p2pledger.engine.server.loop.resources import read_memory
 from p2pledger.engine.server.observability.attendance import Attendance
 from p2pledger.engine.server.observability.endpoints import open_probe_server, serve_probe
 from p2pledger.engine.server.observability.health import node_status
-from p2pledger.engine.server.observability.monitoring import Metrics, Probe, Status, label_set
+from p2pledger.engine.server.observability.monitoring import Labels, Metrics, Probe, Status, label_set
 from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.state_store import StateStore
@@ -56,12 +56,6 @@ class Sample:
     batches_in_pieces: int = 0
     states: StateStore | None = None
     batch_file_bytes: int = 0
-
-
-def render_metrics(sample: Sample) -> str:
-    """Return a node's metrics in the text format 0.0.4 of Prometheus."""
-    add_sample(metrics := Metrics(), sample)
-    return str(metrics)
 
 
 def add_sample(metrics: Metrics, sample: Sample) -> None:
@@ -173,7 +167,7 @@ def _add_peer_performance(metrics: Metrics, health: Health) -> None:
     metrics.add("peer_skipped", "1 while this node skips a validator's turns for this reason.", skipped)
 
 
-def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> str:
+def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> Labels:
     table = size.table.name.lower()
     if size.kind is None:
         return label_set(table=table)

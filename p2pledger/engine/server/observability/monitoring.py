@@ -9,10 +9,10 @@ from __future__ import annotations
 import logging
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import field
 from itertools import accumulate
-from typing import Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
 
@@ -21,10 +21,14 @@ from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 
+if TYPE_CHECKING:
+    from prometheus_client import Metric
+
 _LEDGER_TIMEOUT_S: Final = 2.5
 _CHECK_TIMEOUT_S: Final = 3.0
 _FAULTY_STATES: Final = frozenset({"blocked", "degraded"})
-_ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+
+Labels: TypeAlias = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,25 +77,25 @@ async def find_ledger_faults(reads: Mapping[str, Callable[[], Awaitable[object]]
 
 
 class Metrics:
-    """A page in the text format 0.0.4 of Prometheus. A name that ends in ``_total`` is a counter since the start."""
+    """A collector for prometheus-client. A name that ends in ``_total`` is a counter since the start.
+
+    The library is imported only when the page is written, since that would slow the start of every process.
+    """
 
     def __init__(self) -> None:
-        self._families: dict[str, str] = {}
+        self._values: dict[str, tuple[str, Mapping[Labels, float]]] = {}
+        self._histograms: dict[str, tuple[str, list[tuple[str, float]], float]] = {}
 
-    def add(self, name: str, about: str, values: float | Mapping[str, float], prefix: str = "p2pledger_") -> None:
+    def add(self, name: str, about: str, values: float | Mapping[Labels, float], prefix: str = "p2pledger_") -> None:
         """Add a metric, or replace it. The keys of ``values`` come from ``label_set``."""
-        name, rows = prefix + name, values if isinstance(values, Mapping) else {"": values}
-        head = f"# HELP {name} {about}\n# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n"
-        self._families[name] = head + "".join(f"{name}{labels} {value}\n" for labels, value in rows.items())
+        self._values[prefix + name] = about, dict(values) if isinstance(values, Mapping) else {(): values}
 
     def add_histogram(
         self, name: str, about: str, bounds: Sequence[float], counts: Sequence[int], total: float
     ) -> None:
         """Add a histogram. ``counts`` has the observations of each bucket, and then those above the last bound."""
-        name, buckets = f"p2pledger_{name}", zip((*bounds, "+Inf"), accumulate(counts), strict=True)
-        lines = [f"# HELP {name} {about}", f"# TYPE {name} histogram"]
-        lines += [f'{name}_bucket{{le="{bound}"}} {count}' for bound, count in buckets]
-        self._families[name] = "\n".join([*lines, f"{name}_sum {total}", f"{name}_count {sum(counts)}\n"])
+        buckets = zip((*map(str, bounds), "+Inf"), accumulate(counts), strict=True)
+        self._histograms[f"p2pledger_{name}"] = about, list(buckets), total
 
     def add_process(self, is_healthy: bool, logged: Mapping[str, int], cpu_s: float, rss_mib: float) -> None:
         """Add the metrics that every process has."""
@@ -101,12 +105,26 @@ class Metrics:
         self.add("cpu_seconds_total", "Processor time used.", cpu_s, "process_")
         self.add("resident_memory_bytes", "Resident memory.", round(rss_mib * 2**20), "process_")
 
+    def collect(self) -> Iterator[Metric]:
+        from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+
+        for name, (about, values) in self._values.items():
+            family = (CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily)(name, about)
+            for labels, value in values.items():
+                family.add_sample(name, dict(labels), value)
+            yield family
+        for name, (about, buckets, total) in self._histograms.items():
+            yield HistogramMetricFamily(name, about, buckets, total)
+
     def __str__(self) -> str:
-        return "".join(self._families.values())
+        """Return the page in the text format 0.0.4 of Prometheus."""
+        from prometheus_client import generate_latest
+
+        return generate_latest(self).decode()
 
 
-def label_set(**labels: str) -> str:
-    return "{" + ",".join(f'{name}="{value.translate(_ESCAPES)}"' for name, value in labels.items()) + "}"
+def label_set(**labels: str) -> Labels:
+    return tuple(labels.items())
 
 
 def resident_mib() -> float:

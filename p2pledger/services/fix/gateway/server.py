@@ -17,6 +17,7 @@ import trio
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.network.transport.opening import CannotConnect
+from p2pledger.engine.server.hosting.tls import ServerTls, server_tls
 from p2pledger.engine.server.observability.monitoring import (
     Metrics,
     Probe,
@@ -38,7 +39,6 @@ from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.gateway.tenant_runner import TenantRunner, check_tenant
 from p2pledger.services.fix.session import Session, State
 from p2pledger.services.fix.store import Store
-from p2pledger.services.tls import ServerTls, server_tls
 
 _CHECK_S: Final = 30.0
 _CREDENTIALS: Final = attrgetter("username", "password_hash", "certificate_sha256")

@@ -27,8 +27,8 @@ def test_buckets_are_cumulative_and_include_their_bound():
         histogram.observe(duration_s)
     histogram.add_to(metrics)
     lines = {line.removeprefix("p2pledger_signing_seconds_") for line in str(metrics).splitlines()}
-    assert {'bucket{le="0.1"} 0', 'bucket{le="0.25"} 1', 'bucket{le="30"} 2', 'bucket{le="+Inf"} 3'} < lines
-    assert {"sum 60.75", "count 3"} < lines
+    assert {'bucket{le="0.1"} 0.0', 'bucket{le="0.25"} 1.0', 'bucket{le="30"} 2.0', 'bucket{le="+Inf"} 3.0'} < lines
+    assert {"sum 60.75", "count 3.0"} < lines
     assert histogram.recent() == StageLatency("signing", 3, 500_000, 60_000_000)
 
 
@@ -43,7 +43,7 @@ async def test_a_slow_disk_shows_in_metrics_and_doctor(tmp_path, monkeypatch):
         for _ in range(16):
             await settle(client, Issue(CASH, BANK, 1))
         page, health = str(await probe.metrics()), await health_of(client)
-    assert 'p2pledger_disk_sync_seconds_bucket{le="0.05"} 0\n' in page
+    assert 'p2pledger_disk_sync_seconds_bucket{le="0.05"} 0.0\n' in page
     assert all(each.samples >= 16 for each in health.latencies)
     warnings = {check["name"]: check["warning"] for check in _latency_checks({"A": health})}
     assert warnings == {"disk sync time": True, "execution time": False, "finality time": False, "signing time": False}

@@ -7,12 +7,12 @@ from typer.testing import CliRunner
 from p2pledger.cli.app import app
 from p2pledger.cli.usage import narrowed
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
+from p2pledger.engine.server.hosting.tls import server_tls
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.services.fix.acceptor import Credentials
 from p2pledger.services.fix.gateway.config import load_config
 from p2pledger.services.fix.gateway.credentials import admits
 from p2pledger.services.fix.gateway.fields import wire_text
-from p2pledger.services.tls import server_tls
 from tests.services.fix.gateway.market import session, write_config
 
 

@@ -1,11 +1,13 @@
 """An HTTP/1.1 server for one ASGI application, in which a faulty connection harms only itself.
 
+It serves the HTTP API and every process's monitoring endpoints, so it imports no web framework.
+
 Each connection is one task with its own cancel scope, and reads only when its request asks for more. Every wait for
 the client has a deadline. Deadlines alone would let slow clients fill the server, so when connections or memory run
 out, the connection that has kept the server waiting longest is dropped.
 
-h11 parses and frames. The size and the deadline of a request's body are checked in ``guard.py``. Offers to upgrade the
-protocol are ignored, as RFC 9110 (section 7.8) allows.
+h11 parses and frames. The size and the deadline of a request's body are checked by the application. Offers to upgrade
+the protocol are ignored, as RFC 9110 (section 7.8) allows.
 """
 
 from __future__ import annotations
@@ -17,23 +19,24 @@ import socket
 import struct
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from email.utils import formatdate
 from functools import lru_cache
-from http.client import responses
-from typing import Final
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from urllib.parse import unquote
+from wsgiref.handlers import format_date_time
 
 import h11
 import trio
-from starlette.types import ASGIApp, Message, Scope
 
 from p2pledger.engine.network.transport.listening import unmap_ipv4
+from p2pledger.engine.server.hosting.tls import ServerTls, tls_failure
 from p2pledger.engine.server.observability.monitoring import Metrics, label_set
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.services.tls import ServerTls, tls_failure
-from p2pledger.services.web.problems import Problematic, response_to
+
+if TYPE_CHECKING:
+    from starlette.types import ASGIApp, Message, Scope, Send
 
 MAX_CONNECTIONS: Final = 512
 MAX_HEAD_BYTES: Final = 65_536
@@ -54,14 +57,32 @@ _READ_BYTES: Final = 16_384
 _LINGER_S: Final = 5.0
 _SHUTDOWN_S: Final = 3.0
 _ABSOLUTE_TARGET: Final = re.compile(rb"https?://([^/?@]+)(?:/|(?=\?)|$)(.*)", re.IGNORECASE)
+_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 
 _log: Final = logging.getLogger("p2pledger.web")
+
+
+class Reply(NamedTuple):
+    """A whole response. Its headers include Content-Length."""
+
+    status: int
+    headers: Sequence[tuple[bytes, bytes]]
+    body: bytes
+
+    async def send_to(self, send: Send) -> None:
+        await send({"type": "http.response.start", "status": self.status, "headers": self.headers})
+        await send({"type": "http.response.body", "body": self.body})
+
+
+Refuse: TypeAlias = Callable[[P2PLedgerError], Reply]
+"""Formats the server's own refusals: ``bad_request``, ``headers_too_large`` and ``busy``."""
 
 
 class Traffic:
     """The open connections of a server, its TLS context, and its responses by the first digit of their status."""
 
-    def __init__(self) -> None:
+    def __init__(self, max_connections: int = MAX_CONNECTIONS) -> None:
+        self.max_connections = max_connections
         self.connections: set[_Connection] = set()
         self.responses = Counter[int]()
         self.tls: ServerTls | None = None
@@ -85,13 +106,14 @@ class Traffic:
 
 async def serve_http(
     app: ASGIApp,
+    refuse: Refuse,
     listener: socket.socket,
     ended: Callable[[], Awaitable[None]],
     is_proxy: Callable[[str], bool] = lambda address: False,
     traffic: Traffic | None = None,
 ) -> None:
     """Serve until ``ended`` returns, then give open requests three seconds. Closes the listener."""
-    server = _Server(app, is_proxy, traffic or Traffic())
+    server = _Server(app, refuse, is_proxy, traffic or Traffic())
     async with trio.open_nursery() as connections:
         with trio.socket.from_stdlib_socket(listener) as listening:
             async with trio.open_nursery() as accepting:
@@ -106,8 +128,8 @@ async def serve_http(
 
 
 class _Server:
-    def __init__(self, app: ASGIApp, is_proxy: Callable[[str], bool], traffic: Traffic) -> None:
-        self.app, self.is_proxy, self.traffic = app, is_proxy, traffic
+    def __init__(self, app: ASGIApp, refuse: Refuse, is_proxy: Callable[[str], bool], traffic: Traffic) -> None:
+        self.app, self.refuse, self.is_proxy, self.traffic = app, refuse, is_proxy, traffic
         self.connections, self.responses = traffic.connections, traffic.responses
         self.is_stopping = False
 
@@ -119,11 +141,11 @@ class _Server:
                 self._drop_slowest()
                 await trio.sleep(0.1)
                 continue
-            if len(self.connections) >= MAX_CONNECTIONS and not self._drop_slowest():
+            if len(self.connections) >= self.traffic.max_connections and not self._drop_slowest():
                 self.responses[5] += 1
                 with stream.socket, suppress(OSError):
                     if not self.traffic.tls:
-                        await stream.socket.send(_busy())  # The buffer of a new socket takes it at once.
+                        await stream.socket.send(_busy(self.refuse))  # The buffer of a new socket takes it at once.
                 continue
             connection = _Connection(self, stream)
             self.connections.add(connection)
@@ -149,26 +171,26 @@ class _Server:
         return sorted((one for one in self.connections if one.waits), key=lambda one: one.since_s)
 
 
-def _busy() -> bytes:
-    response = response_to(Problematic("too many requests are open", hint="Ask again in a second", code="busy"))
-    head = b"".join(b"%s: %s\r\n" % header for header in response.raw_headers)
+def _busy(refuse: Refuse) -> bytes:
+    response = refuse(P2PLedgerError("too many requests are open", hint="Ask again in a second", code="busy"))
+    head = b"".join(b"%s: %s\r\n" % header for header in response.headers)
     return b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n%s\r\n%s" % (head, response.body)
 
 
 @lru_cache(32)
 def _response(status: int, headers: tuple[tuple[bytes, bytes], ...], now_s: int) -> h11.Response:
     """Build a response head. It is cached, since validating headers is costly and many share theirs within a second."""
-    dated = [*headers, (b"date", formatdate(now_s, usegmt=True).encode())]
-    return h11.Response(status_code=status, headers=dated, reason=responses.get(status, ""))
+    dated = [*headers, (b"date", format_date_time(now_s).encode())]
+    return h11.Response(status_code=status, headers=dated, reason=_PHRASES.get(status, ""))
 
 
 def _malformed(why: str) -> InvalidInput:
     return InvalidInput("this is not an HTTP/1.1 request", why=why[:100], hint="Check the client", code="bad_request")
 
 
-def _head_too_large() -> Problematic:
+def _head_too_large() -> P2PLedgerError:
     hint = f"A request has at most {MAX_HEADERS} headers, and {MAX_HEAD_BYTES:,} bytes before its body"
-    return Problematic("the headers are too large", hint=hint, code="headers_too_large")
+    return P2PLedgerError("the headers are too large", hint=hint, code="headers_too_large")
 
 
 def _origin_form(request: h11.Request) -> tuple[bytes, list[tuple[bytes, bytes]]]:
@@ -242,7 +264,7 @@ class _Connection:
             scope = await self._read_head()
         except P2PLedgerError as error:
             self._is_refused = True
-            await response_to(error)({"type": "http"}, self._receive, self._send)
+            await self._server.refuse(error).send_to(self._send)
             return False
         if scope is None:
             return False
@@ -348,7 +370,7 @@ class _Connection:
                 self._chunks += event.chunk_start
                 if self._chunks > MAX_CHUNKS:
                     hint = f"A body has at most {MAX_CHUNKS:,} chunks"
-                    raise Problematic("the request has too many chunks", hint=hint, code="too_large")
+                    raise P2PLedgerError("the request has too many chunks", hint=hint, code="too_large")
 
     async def _receive(self) -> Message:
         if self._is_body_delivered:
