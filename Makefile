@@ -141,7 +141,7 @@ lint: $(TOOLS_STAMP)
 bench: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger bench core $(BENCH_ARGS)
 
-figures: $(INSTALL_STAMP)
+figures: $(TOOLS_STAMP)
 	@$(BIN)/python benchmarks/figures.py $(FIGURES_ARGS)
 
 forms: generate

@@ -45,7 +45,8 @@ from p2pledger.lab.bench.finality import why_not_sustained
 from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import busy_cores, describe_machine
-from p2pledger.lab.bench.report import stages_plot, standalone_svg
+from p2pledger.lab.bench.plots import standalone_svg
+from p2pledger.lab.bench.report import stages_plot
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.tables import histogram_of

@@ -19,7 +19,6 @@ from decimal import Decimal
 from functools import wraps
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO, TypeAlias, TypeVar
-from unicodedata import combining, east_asian_width
 
 from p2pledger.cli.layout import AFTER_REFUSAL, AFTER_USED_IDENTIFIER
 from p2pledger.cli.marks import marking, stale_field
@@ -146,34 +145,39 @@ def counted(count: int, one: str, many: str = "") -> str:
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequence[str] = ()) -> str:
-    """Format a plain-text table. Columns named in ``right`` are right-aligned. A title may have several lines."""
+    """Format a plain-text table. Columns named in ``right`` are right-aligned. A title may have several lines.
+
+    rich lays out only the tables that must wrap (``shared/fitting.py``), since it is a hundred times slower.
+    """
     heads = [str(title).split("\n") for title in titles]
     height = max(map(len, heads), default=1)
     # A short title stands on its column, not above the others.
     cells = [[([""] * (height - len(head)) + head)[at] for head in heads] for at in range(height)]
-    cells += [[_in_one_line(str(cell)) for cell in row] for row in rows]
-    widths = [max(_width(row[i]) for row in cells) for i in range(len(titles))]
+    cells += [[in_one_line(str(cell)) for cell in row] for row in rows]
+    widths = [max(text_width(row[i]) for row in cells) for i in range(len(titles))]
     lines = []
     for row in cells:
         padded = []
         for cell, width, title in zip(row, widths, titles, strict=True):
-            space = " " * (width - _width(cell))
+            space = " " * (width - text_width(cell))
             padded.append(space + cell if title in right else cell + space)
         lines.append("  ".join(padded).rstrip())
     return "\n".join(lines)
 
 
-def _in_one_line(text: str) -> str:
+def in_one_line(text: str) -> str:
     """Escape line breaks and control characters, because names are untrusted."""
     unseen = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]"
     return text if text.isprintable() else re.sub(unseen, lambda found: repr(found[0])[1:-1], text)
 
 
-def _width(text: str) -> int:
+def text_width(text: str) -> int:
     """Return the width of a text in columns: two for a wide character, none for a combining one."""
     if text.isascii():
         return len(text)
-    return sum(0 if combining(letter) else 2 if east_asian_width(letter) in "WF" else 1 for letter in text)
+    from rich.cells import cell_len
+
+    return cell_len(text)
 
 
 def listing(lines: Iterable[Line], *columns: Column[Line], format_table: Callable[..., str] = table) -> str:

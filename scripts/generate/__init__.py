@@ -16,6 +16,7 @@ GENERATORS = (
     "schemas",
     "numbers",
     "reasons",
+    "code_lists",
     "client",
     "templates",
     "operations",

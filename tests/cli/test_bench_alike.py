@@ -43,6 +43,14 @@ def test_a_table_fits_the_terminal_and_loses_nothing(monkeypatch, width, rows, c
     assert text.count("late") == rows * words
 
 
+def test_a_wrapped_table_keeps_markup_and_control_characters_as_text():
+    rows = [["[red]a[/] :smile: \x1b[2J", "北京 " * 12, "1,234,567.89"]]
+    text = fitting.table(["name", "city", "amount"], rows, ["amount"], 50)
+    assert max(map(output.text_width, text.splitlines())) <= 50
+    assert {"[red]a[/]", ":smile:", r"\x1b[2J", "1,234,567.89"} <= set(text.split())
+    assert (text.count("北"), "\x1b" in text) == (12, False)
+
+
 @pytest.mark.parametrize(
     ("kind", "columns"), [("finality", finality.COLUMNS), ("gossip", gossip.COLUMNS), ("capacity", empty_row(1))]
 )

@@ -27,8 +27,7 @@ LAYERS = {
     "client": "programs < api < light < confidential replica < access",
     "oversight": "reports < contract_texts data pfmi < verification",
     "services": (
-        "definitions face_values trade_amounts < importing fix iso20022 relay rscoin keeper"
-        " < ocf venues wrappers < web"
+        "definitions face_values trade_amounts < importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web"
     ),
     "lab": "application_calls determinism < load sandbox sim scenarios < demo bench < book_replay",
 }
@@ -57,10 +56,12 @@ IMPURE = (
     " primitives.applications.native_stack"
 )
 """The exceptions within them. The last uses a thread only for its stack, while the caller waits."""
+CLOCK_METHODS = frozenset({"now", "utcnow", "today", "timestamp", "fromtimestamp", "astimezone", "strftime"})
+"""The parts of ``datetime`` that read the machine's clock, time zone or locale."""
 IMPURE_MODULES = frozenset(
     {
         # clocks, randomness and I/O
-        "asyncio", "datetime", "os", "pathlib", "random", "secrets", "socket", "sqlite3", "threading", "time",
+        "asyncio", "os", "pathlib", "random", "secrets", "socket", "sqlite3", "threading", "time",
         "trio",
         # and the ways around them
         "concurrent", "io", "multiprocessing", "select", "selectors", "shutil", "signal", "ssl", "subprocess",
@@ -157,9 +158,12 @@ def purity_faults(path: Path, package: Path = PACKAGE) -> list[str]:
                 f"{place}:{found.line}: imports {found.module}; {layer} is pure: time, randomness and I/O "
                 "come in as arguments and go out as effects"
             )
+    uses_datetime = any(found.module.split(".")[0] == "datetime" for found in imports(tree, package))
     for node in ast.walk(tree):
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "open":
             faults.append(f"{place}:{node.lineno}: calls open(); {layer} is pure: files belong to storage or server")
+        if isinstance(node, ast.Attribute) and node.attr in CLOCK_METHODS and uses_datetime:
+            faults.append(f"{place}:{node.lineno}: uses {node.attr}; {layer} is pure: it has no clock or local zone")
         if isinstance(node, ast.AsyncFunctionDef | ast.Await | ast.AsyncFor | ast.AsyncWith):
             faults.append(f"{place}:{node.lineno}: waits; {layer} is pure: only the shell is async")
     return faults
@@ -270,6 +274,7 @@ def test_an_import_downwards_is_allowed(package: Path, file: str, source: str) -
         ("import time", "node/a.py:1: imports time"),
         ("def f():\n    from os import urandom", "node/a.py:2: imports os"),
         ("import os.path", "imports os.path"),
+        ("from datetime import date\ndate.today()", "uses today"),
         ("open('x')", "calls open()"),
         ("async def f(): ...", "waits"),
     ],

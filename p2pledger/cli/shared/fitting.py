@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import shutil
 import sys
 import textwrap
 from collections.abc import Iterable, Sequence
-from itertools import zip_longest
 from typing import Final, NamedTuple
 
 from p2pledger.cli import output
@@ -23,8 +23,9 @@ class _Column(NamedTuple):
     @property
     def min_width(self) -> int:
         """Titles and texts wrap; numbers do not."""
-        widest = max(map(len, self.cells), default=0)
-        return max(1, widest if self.is_number else min(widest, _MIN_TEXT_WIDTH), *map(len, self.title.split()))
+        widest = max(map(output.text_width, self.cells), default=0)
+        words = map(output.text_width, self.title.split())
+        return max(1, widest if self.is_number else min(widest, _MIN_TEXT_WIDTH), *words)
 
 
 def terminal_width() -> int:
@@ -45,16 +46,16 @@ def table(
     titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequence[str] = (), width: int | None = None
 ) -> str:
     """Format a table as ``output.table`` does. If it is too wide, wrap its texts, or transpose it, or else split it."""
-    cells, width = [list(map(str, row)) for row in rows], width or terminal_width()
+    cells, width = [[output.in_one_line(str(cell)) for cell in row] for row in rows], width or terminal_width()
     plain = output.table(titles, cells, right)
-    if max(map(len, plain.split("\n"))) <= width:
+    if max(map(output.text_width, plain.split("\n"))) <= width:
         return plain
     columns = [_Column(title, [row[at] for row in cells], title in right) for at, title in enumerate(titles)]
     if _min_width(columns) <= width:
         return _format(columns, width)
     names = [title.replace("\n", " ") for title in titles]
     transposed = output.table([""] * (1 + len(cells)), zip(names, *cells, strict=True))[1:]
-    if max(map(len, transposed.split("\n"))) <= width:
+    if max(map(output.text_width, transposed.split("\n"))) <= width:
         return transposed
     # Each part repeats the columns that identify a row.
     count = next((count for count in (1, 2) if len({tuple(row[:count]) for row in cells}) == len(cells)), 0)
@@ -72,12 +73,18 @@ def _min_width(columns: Sequence[_Column]) -> int:
 
 
 def _format(columns: Sequence[_Column], width: int) -> str:
-    widths = [max(1, *map(len, (*column.title.split("\n"), *column.cells))) for column in columns]
-    for _ in range(sum(widths) + _GAP * (len(widths) - 1) - max(width, _min_width(columns))):
-        # The titles of numbers give way first, and then the widest text.
-        loose = (at for at, column in enumerate(columns) if widths[at] > column.min_width)
-        widths[max(loose, key=lambda at: (columns[at].is_number, widths[at]))] -= 1
-    titles = [textwrap.fill(column.title, room) for column, room in zip(columns, widths, strict=True)]
-    rows = zip(*(column.cells for column in columns), strict=True)
-    lines = [line for row in rows for line in zip_longest(*map(textwrap.wrap, row, widths), fillvalue="")]
-    return output.table(titles, lines, [title for title, each in zip(titles, columns, strict=True) if each.is_number])
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text  # Unlike a string, it is never read as markup.
+
+    grid = Table(box=None, pad_edge=False, padding=(0, _GAP, 0, 0))
+    for column in columns:
+        if column.is_number:
+            grid.add_column(Text(column.title), justify="right", width=column.min_width)
+        else:
+            grid.add_column(Text(column.title), overflow="fold")
+    for row in zip(*(column.cells for column in columns), strict=True):
+        grid.add_row(*map(Text, row))
+    console = Console(file=io.StringIO(), width=max(width, _min_width(columns)), height=1, color_system=None)
+    lines = console.render_lines(grid, pad=False)
+    return "\n".join("".join(part.text for part in line).rstrip() for line in lines)

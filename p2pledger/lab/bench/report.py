@@ -5,7 +5,6 @@ It needs no network or script.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from html import escape
@@ -55,15 +54,8 @@ dt { font-weight: 600; margin-top: .6rem; } dd { margin: 0; } dd pre { padding: 
 @media print { body { margin: 0; max-width: none; font-size: 11px; } table { font-size: 9px; }
   th, td { padding: .15rem .25rem; } figure, tr { break-inside: avoid; } }
 figure { margin: 2rem 0; } figcaption { font-weight: 600; } svg { width: 100%; height: auto; }
-svg text { fill: var(--ink); font-size: 12px; } .grid { stroke: var(--faint); }
-.line { fill: none; stroke-width: 1.8; } .lead { fill: none; stroke-width: .6; opacity: .7; }
-.mark { stroke-width: 1.5; } .limit { stroke: var(--ink); stroke-dasharray: 6 4; }
 .partial { border: 2px solid var(--c1); padding: .5rem 1rem; }
-""" + "".join(
-    f".line.c{i}, .lead.c{i}, .mark.c{i} {{ stroke: var(--c{i}); }} .mark.c{i} {{ fill: var(--c{i}); }}"
-    f" svg text.c{i} {{ fill: var(--c{i}); }}\n"
-    for i in range(7)
-)
+"""
 
 
 def write_report(results: Results) -> Path:
@@ -114,22 +106,6 @@ def page(results: Results) -> str:
         f"<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}{comparison}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
         f"<h2>Arguments</h2>{arguments}</body></html>\n"
-    )
-
-
-def standalone_svg(figure: str) -> str:
-    """Convert a figure of ``plots.py`` to a standalone SVG file, with its title and the light theme's colours."""
-    found = re.search(r'<svg viewBox="0 0 (\d+) (\d+)" role="img" aria-label="([^"]*)">(.*)</svg>', figure)
-    if found is None:
-        raise InvalidInput("the figure has nothing to draw", code="no_results")
-    width, height, title, drawing = int(found[1]), int(found[2]) + 32, found[3], found[4]
-    colours = dict(reversed(re.findall(r"--(\w+): (#\w+)", _STYLE)))
-    style = re.sub(r"var\(--(\w+)\)", lambda name: colours[name[1]], _STYLE[_STYLE.index("svg text") :])
-    return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" '
-        f'font-family="sans-serif" role="img" aria-label="{title}"><style>{style}</style>'
-        f'<rect width="{width}" height="{height}" fill="{colours["paper"]}"/>'
-        f'<text x="8" y="20" font-weight="bold">{title}</text><g transform="translate(0 32)">{drawing}</g></svg>\n'
     )
 
 

@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from math import exp, lgamma, log, log1p
+from statistics import fmean, linear_regression
 from typing import Final, TypeVar
 
 from p2pledger.primitives.errors import InvalidInput
@@ -34,9 +35,6 @@ class Interval:
     low: float
     high: float
     runs: int
-
-    def overlaps(self, other: Interval) -> bool:
-        return self.low <= other.high and other.low <= self.high
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,11 +78,11 @@ def least_squares(points: Sequence[tuple[float, float]]) -> Line:
     """Fit a line by least squares. It is flat if all points have the same x. Raises InvalidInput without points."""
     if not points:
         raise InvalidInput("fitting a line needs at least one point", code="no_samples")
-    n = len(points)
-    mean_x, mean_y = sum(x for x, _ in points) / n, sum(y for _, y in points) / n
-    spread = sum((x - mean_x) ** 2 for x, _ in points)
-    slope = sum((x - mean_x) * (y - mean_y) for x, y in points) / spread if spread else 0.0
-    return Line(mean_y - slope * mean_x, slope)
+    xs, ys = zip(*points, strict=True)
+    if min(xs) == max(xs):
+        return Line(fmean(ys), 0.0)
+    slope, intercept = linear_regression(xs, ys)
+    return Line(intercept, slope)
 
 
 def slope_bound(

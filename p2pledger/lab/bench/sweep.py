@@ -21,8 +21,7 @@ from p2pledger.lab.bench.capacity.settings import sized
 from p2pledger.lab.bench.custom_workload import script_of
 from p2pledger.lab.bench.finality import COLUMNS, rows_of
 from p2pledger.lab.bench.network_plan import read_network
-from p2pledger.lab.bench.plots import Line, plot
-from p2pledger.lab.bench.report import standalone_svg
+from p2pledger.lab.bench.plots import Line, plot, standalone_svg
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan, moments_of, trades_for
 from p2pledger.lab.bench.user_modules import name_of, refuse_while_loading

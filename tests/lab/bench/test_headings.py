@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import re
-from itertools import pairwise
+import sys
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
 from p2pledger.lab.bench import finality, gossip
 from p2pledger.lab.bench.capacity.verdict import empty_row
 from p2pledger.lab.bench.headings import cell_text, heading, telling_columns
-from p2pledger.lab.bench.plots import Line, apart, plot
+from p2pledger.lab.bench.plots import Line, plot, standalone_svg
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.results import Results
+from p2pledger.primitives.errors import InvalidInput
 from tests.lab.bench.sample_results import MACHINE, results, run
 
 
@@ -61,19 +62,19 @@ def test_few_rows_of_many_columns_are_turned_and_sentences_stand_below(tmp_path:
     assert text.count('<td class="words" colspan="2">3 slots failed</td>') == 12
 
 
-def test_names_of_curves_that_end_together_are_apart_and_inside() -> None:
-    heights = apart([100.0, 100.0, 100.0, 20.0], 16.0, 110.0)
-    ordered = sorted(heights)
-    assert all(other - one >= 15 for one, other in pairwise(ordered))
-    assert ordered[0] >= 16.0
-    assert ordered[-1] <= 110.0
-    assert heights[3] == 20.0  # what is in nobody's way stays beside its curve
+def test_many_names_of_curves_stay_inside_the_plot_and_stay_text() -> None:
+    names = [f"_load $x$ <b>北京</b> {number}" for number in range(30)]
+    figure = plot("title", "x", "y", [Line(name, ((1, 1), (2, 5))) for name in names])
+    drawn = ElementTree.fromstring(standalone_svg(figure))
+    _, _, width, height = map(float, drawn.get("viewBox").split())
+    labels = [each for each in drawn.iter() if each.text in names]
+    assert [each.text for each in labels] == names
+    assert all(0 < float(each.get("x")) < width and 0 < float(each.get("y")) < height for each in labels)
 
-    lines = [Line(f"a load with a long name {number}", ((1.0, 1.0), (2.0, 5.0))) for number in range(30)]
-    drawn = plot("title", "x", "y", lines)
-    _, _, width, height = map(float, re.findall(r'viewBox="([^"]+)"', drawn)[0].split())
-    places = [(float(x), float(y)) for x, y in re.findall(r'<text class="c\d" x="([\d.]+)" y="([\d.]+)"', drawn)]
-    assert len(places) == 30
-    assert all(other - one >= 14.9 for one, other in pairwise(sorted(y for _, y in places)))
-    assert max(y for _, y in places) < height
-    assert all(x + 6 * len(lines[-1].name) < width for x, _ in places)
+
+def test_without_matplotlib_a_figure_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "matplotlib", None)
+    figure = plot("title", "x", "y", [Line("a", ((1, 1),))])
+    assert "p2pledger[plots]" in figure
+    with pytest.raises(InvalidInput, match=r"p2pledger\[plots\]"):
+        standalone_svg(figure)

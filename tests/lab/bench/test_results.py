@@ -124,7 +124,8 @@ def test_the_page_needs_no_network_no_script_and_no_light(tmp_path: Path) -> Non
     text = page(results(tmp_path / "r", run("fixed:1", [1.0, 2.0, 40.0] * 3), run("poisson:2", [2.0] * 18)))
     assert "prefers-color-scheme: dark" in text
     assert "<script" not in text
-    assert not re.findall(r"""(?:src|href)=|url\(|@import""", text)
+    assert not re.findall(r"""(?:src|href)=(?!"#)|url\((?!#)|@import""", text)
+    assert "stroke: var(--c0," in text
     assert text.count("<svg") == 4
     assert "fixed:1" in text
 

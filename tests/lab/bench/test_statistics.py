@@ -33,11 +33,6 @@ def test_the_interval_holds_the_truth_about_as_often_as_it_says() -> None:
     assert 170 <= held <= 200
 
 
-def test_intervals_that_do_not_overlap_are_a_difference() -> None:
-    assert Interval(5, 4, 6, 3).overlaps(Interval(7, 6, 8, 3))
-    assert not Interval(5, 4, 6, 3).overlaps(Interval(7, 6.5, 8, 3))
-
-
 def test_one_outlier_does_not_move_the_line_of_medians() -> None:
     points = [(float(x), 3.0 + 0.5 * x) for x in range(1, 20)] + [(10.0, 900.0)]
     line = quantile_line(points)

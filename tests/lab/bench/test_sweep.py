@@ -109,9 +109,11 @@ def test_functions_and_paths_are_settings(plans, tmp_path):
 def test_texts_label_the_axis_in_the_order_of_the_rows(log):
     rows = [{"engine": name, "ms": ms} for name, ms in (("simplex", 9), ("<pow>", None), ("dpos", 70), (None, 1))]
     drawn = list(ElementTree.fromstring(plot_rows(rows, "engine", "ms", log=log)).iter())
-    places = [each.get("x") for name in ("simplex", "<pow>", "dpos") for each in drawn if each.text == name]
-    assert places == sorted(places, key=float)
-    assert [each.get("cx") for each in drawn if each.tag.endswith("circle")] == [places[0], places[2]]
+    names = ["simplex", "<pow>", "dpos"]
+    assert [each.text for each in drawn if each.text in names] == names
+    ticks = [each.find(".//{*}use").get("x") for each in drawn if each.get("id", "").startswith("xtick")]
+    marks = [each.get("x") for each in drawn if each.tag.endswith("use") and "#0b5fa5" in each.get("style")]
+    assert marks[:-1] == [ticks[0], ticks[2]]  # The last is in the legend.
 
 
 def test_a_plot_has_a_line_for_each_group_with_figures():

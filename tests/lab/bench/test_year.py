@@ -110,7 +110,7 @@ def test_an_interrupted_run_keeps_its_days(tmp_path):
         measure_year(Plan(trades=10, index=False), tmp_path, Interrupting())
     results = Results.open(tmp_path)
     assert (results.status, [day["day"] for day in results.runs()]) == ("partial", [1, 2])
-    assert "<polyline" in page(results)
+    assert "<svg" in page(results)
 
 
 @pytest.mark.slow

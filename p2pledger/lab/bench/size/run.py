@@ -14,9 +14,10 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.storage.files import write_output
 from p2pledger.lab.bench.machine import describe_machine
+from p2pledger.lab.bench.plots import standalone_svg
 from p2pledger.lab.bench.predict.trial import Silent
 from p2pledger.lab.bench.progress import Progress
-from p2pledger.lab.bench.report import standalone_svg, write_report
+from p2pledger.lab.bench.report import write_report
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
