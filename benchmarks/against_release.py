@@ -57,9 +57,9 @@ from p2pledger.lab.bench.finality import costs_of, why_not_sustained
 from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import describe_machine
-from p2pledger.lab.bench.plots import Line, plot
+from p2pledger.lab.bench.plots import Line, plot, standalone_svg
 from p2pledger.lab.bench.predict.placement import in_regions, placed
-from p2pledger.lab.bench.report import stages_plot, standalone_svg
+from p2pledger.lab.bench.report import stages_plot
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.stages import stage_rows

@@ -18,6 +18,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+SCRAPE = """
+import trio
+from p2pledger.engine.server.observability.monitoring import Probe
+print(trio.run(Probe("sample").metrics))
+"""
 
 
 def install(folder: Path, constraints: Path) -> Path:
@@ -53,6 +58,7 @@ def smoke(python: Path, scratch: Path) -> None:
     try:
         run("tx transfer broker-1 broker-2 CNY@ICBC 5")
         assert json.loads(run("holdings broker-2 --json"))
+        assert "p2pledger_ready" in subprocess.check_output([python, "-c", SCRAPE], **options)
         with subprocess.Popen([*program, "node", "web", "--port", "0"], stderr=subprocess.PIPE, **options) as web:
             try:
                 found = re.search(r"http://127\.0\.0\.1:(\d+)", line := web.stderr.readline())

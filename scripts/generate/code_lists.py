@@ -1,6 +1,6 @@
 """The codes of countries and currencies, from pycountry.
 
-They are copied because pycountry, with its translations, would add 23 MB to every installation.
+They are copied because pycountry, with its translations, would add 20 MiB to every installation.
 """
 
 from collections.abc import Iterable

@@ -78,7 +78,14 @@ class Network:
 
 
 @pytest.fixture
-def network(monkeypatch, tmp_path):
+def plots():
+    """Lets the reports of a test have their plots."""
+
+
+@pytest.fixture
+def network(monkeypatch, tmp_path, request):
+    if "plots" not in request.fixturenames:  # As in the base installation. Drawing would take most of the time.
+        monkeypatch.setitem(sys.modules, "matplotlib", None)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: 0.0)
     monkeypatch.setattr("p2pledger.lab.bench.size.run.describe_machine", lambda _: MACHINE)
@@ -93,7 +100,7 @@ def size(p2pledger, network):
 
 
 @pytest.mark.slow
-def test_it_answers_in_80_columns_on_a_page_and_in_json(size, p2pledger, monkeypatch):
+def test_it_answers_in_80_columns_on_a_page_and_in_json(size, plots, p2pledger, monkeypatch):
     for module in "shared.fitting", "measurement.bench_size":
         monkeypatch.setattr(f"p2pledger.cli.{module}.terminal_width", lambda: 80)
     done = size("--out out --set epoch_blocks=500")

@@ -134,8 +134,8 @@ def _render(title: str, draw: Callable[[Axes], None], text_lines: int) -> str:
         figure = Figure((_WIDTH_INCHES, max(_HEIGHT_INCHES, 1 + _TEXT_LINE_INCHES * text_lines)), layout="constrained")
         figure.suptitle(fill(escape_invisible(title), 90), x=0.01, ha="left", fontweight="bold")
         draw(axes := figure.subplots())
-        drawn = [*axes.lines, *axes.containers]
-        axes.legend(drawn, [str(each.get_label()) for each in drawn], loc="upper left", bbox_to_anchor=(1, 1))
+        drawn: list[Any] = [*axes.lines, *axes.containers]
+        axes.legend(drawn, [each.get_label() for each in drawn], loc="upper left", bbox_to_anchor=(1, 1))
         figure.savefig(file, format="svg", metadata=dict.fromkeys(("Creator", "Date", "Format", "Type")))
         svg = file.getvalue().partition("<svg")[2]
     for colour, variable in _VARIABLES.items():

@@ -84,7 +84,7 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     offsets = {label_set(**who): ms / 1_000 for who, peer in peers if (ms := peer.clock_offset_ms) is not None}
     add("peer_clock_offset_seconds", "Each connected node's clock minus this node's.", offsets)
     _add_peer_performance(metrics, health)
-    skew = {} if health.clock_skew_ms is None else {"": health.clock_skew_ms / 1_000}
+    skew = {} if health.clock_skew_ms is None else {label_set(): health.clock_skew_ms / 1_000}
     add("clock_skew_seconds", "This node's clock minus the median of the other validators' clocks.", skew)
     add("ledger_ahead_seconds", "Lead of the newest final block over its clock.", health.ledger_ahead_ms / 1_000)
     add("validators", "Validators of this epoch.", health.validators)
