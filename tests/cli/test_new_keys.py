@@ -248,3 +248,9 @@ def test_older_rules_still_refuse_an_account_for_a_key_that_this_directory_has_r
         assert p2pledger("keys", "rotate", "broker-1", "--overlap", 0, "-d", office).code == 0
         with sync.connect(office) as ledger, pytest.raises(InvalidInput, match="rotated key back in force"):
             ledger.do("open", opener="broker-1", policy=f"1 of {old.hex()}")
+
+
+def test_a_party_cannot_lock_its_own_account_by_porting_it(cluster):
+    policy = f"1 of {Keypair.generate().checked_public_key}"
+    with pytest.raises(InvalidInput, match="would be locked"):
+        cluster.ledger().draft("port_account", **CHANGES["port_account"], policy=policy)
