@@ -8,6 +8,8 @@ from typing import Any
 from tests.released.surface.http_api import promises, required_parameters, routes
 
 _BY_POSITION = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
+_NOT_GIVEN = {"''", "None"}
+"""Two defaults of an option that mean the same to its user."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -111,7 +113,7 @@ def _of_arguments(path: str, before: list[dict], now: list[dict]) -> Iterator[Br
 def _of_item(owner: str, name: str, old: dict, new: dict) -> Iterator[Break]:
     if new["required"] and not old["required"]:
         yield Break(owner, name, "is required")
-    elif not old["required"] and old["default"] != new["default"]:
+    elif not old["required"] and old["default"] != new["default"] and {old["default"], new["default"]} != _NOT_GIVEN:
         yield Break(owner, name, f"defaults to {new['default']} instead of {old['default']}")
     if old["repeats"] and not new["repeats"]:
         yield Break(owner, name, "cannot be repeated")

@@ -28,14 +28,15 @@ from p2pledger.services.web.openapi import described
 PACKAGE = Path(p2pledger.__file__).parent
 _SCHEMA = re.compile(r"p2pledger\.[\w.-]+/\d+")
 _ERROR_CODE = re.compile(r'(?:code(?:: [\w\[\]]+)? ?= ?|NoView\(\s*)"(\w+)"')
-_MEMBER = re.compile(r"(?:\n    (?:async )?(?:def )?|self\.)([a-z]\w*)(?=\(|: | = )")
+_MEMBER = re.compile(r"(?:\n    (?:async )?def |\n    (?=\w+: )|self\.(?=\w+(?::| =)))([a-z]\w*)")
 """A method or attribute of any class. Guides also use those of results, whose classes they never name."""
 
 
 def describe(names: Iterable[str], scripts: Iterable[str], members: Iterable[str] = ()) -> dict[str, Any]:
     """Describe the package. ``members`` are looked up in every class among ``names``; what is missing is left out."""
     things = {name: thing for name in names if (thing := _describe_name(name))}
-    for owner in [name for name, thing in things.items() if "attributes" in thing]:
+    classes = [name for name, thing in things.items() if "attributes" in thing]
+    for owner in (name for name in classes if name.split(".")[1] not in ("sync", "aio")):  # Those only wrap the others.
         things |= {name: thing for each in members if (thing := _describe_name(name := f"{owner}.{each}"))}
     sources = "".join(path.read_text("utf-8") for path in PACKAGE.glob("[!_]*/**/*.py"))
     sources += "".join(path.read_text("utf-8") for path in PACKAGE.glob("*.py"))
