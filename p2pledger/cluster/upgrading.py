@@ -208,6 +208,8 @@ async def leave_retired_rules(directory: Path) -> None:
             elif client.genesis.engine == "simplex":
                 await upgrade.wait_until_in_force(_STALL_S)
             else:
-                _log.warning("business is refused until then; 'p2pledger network rules show' gives the height")
+                _log.warning(
+                    "business is refused until the upgrade ends; 'p2pledger network rules show' gives the height"
+                )
     except P2PLedgerError as error:
         _log.warning("the cluster keeps its rules, since their upgrade has failed: %s", error)

@@ -1,25 +1,32 @@
 """A network on retired rules is read and upgraded, but does no business. No user founds one."""
 
 from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import pytest
+import trio
 
-from p2pledger import InvalidInput, sync
+from p2pledger import InvalidInput, connect, sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.names import asset_id, genesis_account_id
+from p2pledger.services.fix.gateway import market as fix
+from p2pledger.services.iso20022 import entering as iso20022
+from p2pledger.services.keeper import service as keeper
 from p2pledger.validation import Sandbox
+from tests.released.stored import unpacked
 from tests.retired_rules import retired_rules_allowed
+from tests.services.web.conftest import served
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 COMMAND = "p2pledger network rules upgrade"
 
 
 @contextmanager
-def old_cluster(directory, rules, validators=1, start=None, **overrides):
+def old_cluster(directory, rules, validators=1, start=None, index=False, **overrides):
     with ExitStack() as stack:
-        options = {"seed": 7, "processes": False, "index": False, "overrides": {"epoch_blocks": 6, **overrides}}
+        options = {"seed": 7, "processes": False, "index": index, "overrides": {"epoch_blocks": 6, **overrides}}
         with retired_rules_allowed():
             cluster = stack.enter_context(
                 sync.Cluster(validators, directory=directory, rules=rules, start=start, **options)
@@ -38,15 +45,19 @@ def task_kinds(ledger, who):
     return [line.what for line in ledger.tasks(who)]
 
 
+def signed_transfer(cluster):
+    payer = genesis_account_id("broker-1")
+    transfer = Transfer(payer, genesis_account_id("broker-2"), asset_id(BOND), 4)
+    body = Transaction(cluster.genesis.network_id, 900, bytes(16), payer, (transfer,))
+    return body.sign([cluster.consortium.keypair("broker-1")])
+
+
 def test_business_is_refused_until_the_upgrade(tmp_path, p2pledger):
     (table := tmp_path / "parties.csv").write_text("name,roles,country\nErika,investor,AT\n")
     with old_cluster(tmp_path / "net", 8) as cluster:
         place, outbox = ("-d", cluster.directory), tmp_path / "outbox"
         with sync.connect(cluster.directory, outbox=outbox) as ledger:
-            before, payer = ledger.holdings("broker-2")[BOND], genesis_account_id("broker-1")
-            transfer = Transfer(payer, genesis_account_id("broker-2"), asset_id(BOND), 4)
-            body = Transaction(cluster.genesis.network_id, 900, bytes(16), payer, (transfer,))
-            signed = body.sign([cluster.consortium.keypair("broker-1")])
+            before, signed = ledger.holdings("broker-2")[BOND], signed_transfer(cluster)
             for call in (
                 lambda: ledger.transfer("broker-1", "broker-2", BOND, 1),
                 lambda: ledger.transfer("broker-1", "broker-2", BOND, 1, once="K"),
@@ -77,6 +88,32 @@ def test_business_is_refused_until_the_upgrade(tmp_path, p2pledger):
                 assert done.values["in_force"] == NEWEST_RULES, done.talk
             assert (COMMAND in p2pledger("cluster", "ps", *place).talk, task_kinds(ledger, "CCDC")) == (False, [])
             assert ledger.holdings("broker-2")[BOND] == before + 4
+
+
+@pytest.mark.slow
+def test_services_refuse_business(tmp_path):
+    async def open_gateways():
+        async with connect(tmp_path) as ledger:
+            for start in (
+                partial(fix.Market.open, ledger.client, None, None),
+                partial(iso20022.Gateway.open, ledger.client, None, None, {}),
+                partial(keeper.serve, ledger.client, None),
+            ):
+                with refused():
+                    await start()
+
+    with old_cluster(tmp_path, 8, index=True) as cluster, served(tmp_path / "nodes" / "CCDC") as web:
+        refusal = web.post("transactions", signed_transfer(cluster), 400)
+        assert (refusal["code"], COMMAND in refusal["hint"]) == ("old_rules", True)
+        trio.run(open_gateways)
+
+
+@pytest.mark.slow
+def test_a_stored_cluster_of_a_chain_engine_starts_before_its_upgrade_ends(tmp_path, p2pledger, caplog):
+    with sync.Cluster(directory=unpacked("451179b2", "dpos", tmp_path), processes=False) as cluster:
+        shown = p2pledger("network", "rules", "show", "--json", "-d", cluster.directory).values
+    assert (shown["in_force"], [each["version"] for each in shown["activated"]]) == (8, [NEWEST_RULES])
+    assert "business is refused until" in caplog.text
 
 
 @pytest.mark.quick_cases("5-1")

@@ -50,6 +50,7 @@ EDITS = (
         "$ p2pledger import birch.csv --party Birch --own-side -d birch",
         "$ p2pledger import birch.csv --party Birch --own-side -d birch || test $? = 1",
     ),
+    Edit("`cluster up --rules 9`", "docs/operating/running-a-network.md", "--rules 1", "--rules 9"),
     Edit("Remove `strict_once=`", "docs/integrating/idempotency.md", ", strict_once=True", ""),
     Edit("Remove `strict_once=`", "examples/service/payments_*.py", ", strict_once=True", ""),
     Edit(
