@@ -7,6 +7,7 @@ from dataclasses import replace
 from p2pledger.lab.sim.market import Market
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.scenario import Fault, Scenario
+from p2pledger.primitives.chain.versions import FIRST_RULES
 
 NAMES = tuple(f"node-{index}" for index in range(4))
 
@@ -31,7 +32,7 @@ def calm(seed: int, engine: str = "simplex") -> Scenario:
 
 def split(seed: int, *, quorum: int | None) -> Scenario:
     """An equivocator between two halves that do not hear each other: those who believe its other story are cut off."""
-    market = Market(seed, 4, stream(seed, "market"))
+    market = Market(seed, 4, stream(seed, "market"), rules=FIRST_RULES)
     seats = market.genesis.validator_set
     other_half = tuple(
         name for name in NAMES if name != "node-1" and (seats.signer_index(market.node_keys[name].public_key) or 0) % 2

@@ -14,6 +14,7 @@ from p2pledger.lab.sim.market import Market
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.world import World
 from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.keys import Keypair
 
 
@@ -44,7 +45,7 @@ class SmallWorld:
     """Two machines, started and connected, with a link of one millisecond."""
 
     def __init__(self, machines: int = 2, *, jitter_us: int = 0) -> None:
-        market = Market(1, machines, stream(1, "market"))
+        market = Market(1, machines, stream(1, "market"), rules=FIRST_RULES)
         self.genesis = market.genesis
         names = market.node_names
         delay = Delay("uniform", 1_000, jitter_us)

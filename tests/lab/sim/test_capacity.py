@@ -33,6 +33,7 @@ from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.capacity import MAX_LATENCY_MS, AttestLatency, Capacity
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import ActivateRules, Change, SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
@@ -87,7 +88,9 @@ class Network:
         epoch_blocks: int = 1_000,
     ) -> None:
         self.chance, self.interval_s = random.Random(1), interval_s
-        self.market = market = Market(1, 4, self.chance, engine=engine, interval_ms=1_000 * interval_s, depth=8)
+        self.market = market = Market(
+            1, 4, self.chance, engine=engine, interval_ms=1_000 * interval_s, depth=8, rules=FIRST_RULES
+        )
         parameters = replace(
             market.genesis.parameters,
             block_bytes=block_bytes,
